@@ -23,7 +23,7 @@ RUN_WAIT_SECONDS: Final = 60.0
 RATE_LIMIT_SECONDS: Final = 20.0
 """The longest wait for a rate limit while the queue holds more runs than have started in this time. In a lasting
 overload, a longer queue would only make every run slower. A shorter queue is draining, and its runs are kept."""
-SCOUT_SECONDS, CROWDED_SCOUT_SECONDS = 5.0, 20.0
+START_EVERY_SECONDS, CROWDED_START_EVERY_SECONDS = 5.0, 20.0
 """One run of a held route starts this often, because it may show a recovery or need no provider. In an outage, each
 keeps its worker, so the longer interval applies once half of the workers are busy. The last worker is left to
 other routes."""
@@ -92,7 +92,7 @@ class ProviderWait:
         self._throttled_at, self._throttled_runs = -math.inf, 0
         self._free: TTLCache[str, None] = TTLCache(_MAX_ROUTES, FREE_SECONDS, clock)
         self._mixed: TTLCache[str, None] = TTLCache(_MAX_ROUTES, MIXED_SECONDS, clock)
-        self._scouted_at: LRUCache[str, float] = LRUCache(_MAX_ROUTES)
+        self._started_at: LRUCache[str, float] = LRUCache(_MAX_ROUTES)
         self._waits = {each: _Wait(max_seconds) for each in (RejectReason.BREAKER, RejectReason.RATE_LIMIT)}
         self._overload = _Wait(min(max_seconds, RATE_LIMIT_SECONDS))
         self._starts: deque[float] = deque()
@@ -117,7 +117,7 @@ class ProviderWait:
         if self._providers.worked_at() < started_at:
             self._mixed[route] = None
         if served_at < started_at or served_at == math.inf:
-            self._scouted_at.pop(route, None)
+            self._started_at.pop(route, None)
         if served_at < started_at and self._max_seconds:
             self._free[route] = None
             self._runtime.limiter.pump()
@@ -150,23 +150,23 @@ class ProviderWait:
     def _holds(self, route: str) -> bool:
         if (cause := self._cause()) is None or route in self._free:
             return False
-        if not route or not self._max_seconds:  # a peer that asks for a worker has scouts of its own
+        if not route or not self._max_seconds:  # a peer that asks for a worker starts runs of each route itself
             return True
-        if route not in self._scouted_at:
+        if route not in self._started_at:
             return False
         if cause is RejectReason.BREAKER and self._runtime.running >= max(1, self._runtime.limiter.limit - 1):
             return True
         is_crowded = cause is RejectReason.BREAKER and self._is_crowded()
-        seconds = CROWDED_SCOUT_SECONDS if is_crowded else SCOUT_SECONDS
+        seconds = CROWDED_START_EVERY_SECONDS if is_crowded else START_EVERY_SECONDS
         if cause is RejectReason.BREAKER and not is_crowded and route in self._mixed:
             return False
-        return self._clock() < self._scouted_at[route] + seconds
+        return self._clock() < self._started_at[route] + seconds
 
     def _started(self, route: str) -> None:
         if route not in self._free:
             self._starts.append(self._clock())
         if route not in self._free and (self._cause() or self._clock() - self._throttled_at < RAMP_SECONDS):
-            self._scouted_at[route] = self._clock()
+            self._started_at[route] = self._clock()
 
     def _is_crowded(self) -> bool:
         return 2 * self._runtime.running >= self._runtime.limiter.limit

@@ -101,12 +101,12 @@ async def test_a_limit_on_one_tier_passes_through(stage):
     assert await call(stage) == 200
 
 
-async def open_the_breaker(stage, *, scouts=True):
-    """Open it, and let the one run through that scouts for its route."""
+async def open_the_breaker(stage, *, starts_run=True):
+    """Open it, and let the one run through that still starts for its route."""
     stage.respond(a=status(500))
     assert await stage.call("a") == 500
     await reaches(stage, BREAKER, 2)
-    if scouts:
+    if starts_run:
         assert await stage.run("fails") == 500
 
 
@@ -152,7 +152,7 @@ async def test_a_connection_error_that_the_agent_handles_stays_one(stage):
     indirect=["stage"],
 )
 async def test_the_wait_for_an_open_breaker_is_bounded(stage, waits):
-    await open_the_breaker(stage, scouts=waits)
+    await open_the_breaker(stage, starts_run=waits)
     async with stage.session.post(f"{stage.gate.url}/fails") as refused:
         assert (refused.status, "breaker" in await refused.text(), "Retry-After" in refused.headers) == (
             503,

@@ -16,15 +16,15 @@ from tests.support.gate.peers_stage import MCP, Pod, Stage, eventually, stage  #
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
-PREFERRED, TRIAL, DAY = 3, 6, 86_400
+PREFERRED, SCOUT_RUNS, DAY = 3, 6, 86_400
 
 
-async def trial(stage: Stage, names: str) -> tuple[Pod, list[Pod]]:
-    """Start pods with a trial. Return the one to which they all send their runs, and the others."""
+async def start_with_scout(stage: Stage, names: str) -> tuple[Pod, list[Pod]]:
+    """Start pods with a scout. Return the one to which they all send their runs, and the others."""
     if (seconds := -time.time() % DAY) < 120:  # the scout is about to change
         await asyncio.sleep(seconds)
     pods = await stage.group(names)
-    workers = {"maxConcurrent": 10, "preferredConcurrent": PREFERRED, "trialConcurrent": TRIAL}
+    workers = {"maxConcurrent": 10, "preferredConcurrent": PREFERRED, "trialConcurrent": SCOUT_RUNS}
     await asyncio.gather(*(pod.tune(workers=workers, measurement={"horizonSeconds": DAY}) for pod in pods))
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         # On a busy machine, a reply can come too late.
@@ -45,17 +45,17 @@ async def through(pod: Pod, scout: Pod, path: str = "/who") -> str | None:
             await asyncio.sleep(0.2)
 
 
-async def test_one_pod_fills_to_the_trial_number_and_the_others_take_the_rest(stage: Stage) -> None:
-    scout, others = await trial(stage, "abc")
+async def test_one_pod_fills_to_the_scouts_number_and_the_others_take_the_rest(stage: Stage) -> None:
+    scout, others = await start_with_scout(stage, "abc")
     pods, runs = [*others, scout], []
-    for pod in islice(cycle(pods), TRIAL + 2 * PREFERRED):
+    for pod in islice(cycle(pods), SCOUT_RUNS + 2 * PREFERRED):
         # A late reply leaves a run where it arrived. Its client then leaves, and tries again.
         for _ in range(5):
             before = [each.agent.running for each in pods]
             run = pod.later("/busy")
             await eventually(lambda: sum(each.agent.running for each in pods) > len(runs))
-            is_filling = before[-1] < TRIAL
-            if scout.agent.running == min(before[-1] + 1, TRIAL) and all(
+            is_filling = before[-1] < SCOUT_RUNS
+            if scout.agent.running == min(before[-1] + 1, SCOUT_RUNS) and all(
                 each.agent.running <= PREFERRED for each in others
             ):
                 break
@@ -63,7 +63,7 @@ async def test_one_pod_fills_to_the_trial_number_and_the_others_take_the_rest(st
             await eventually(lambda: sum(each.agent.running for each in pods) == len(runs))
             await asyncio.sleep(PAUSE_SECONDS if is_filling else 1)
         runs.append(run)
-    assert [each.agent.running for each in pods] == [PREFERRED, PREFERRED, TRIAL]
+    assert [each.agent.running for each in pods] == [PREFERRED, PREFERRED, SCOUT_RUNS]
     assert [(await pod.request("/who")).text for pod in others] == [pod.agent.name for pod in others]
     for pod in pods:
         pod.agent.release.set()
@@ -71,7 +71,7 @@ async def test_one_pod_fills_to_the_trial_number_and_the_others_take_the_rest(st
 
 
 async def test_connections_and_sessions_stay_and_a_refusing_or_frozen_scout_is_left_alone(stage: Stage) -> None:
-    scout, [other] = await trial(stage, "ab")
+    scout, [other] = await start_with_scout(stage, "ab")
     assert await through(other, scout) != "close"
     session = (await other.request("/mcp", "GET")).headers[MCP]
     assert (await other.request("/who", headers={MCP: session})).text == other.agent.name

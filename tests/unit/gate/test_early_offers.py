@@ -27,7 +27,7 @@ from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission
 from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, Clock, settle, until
 
-PREFERRED, TRIAL, LIMIT = 4, 7, 20
+PREFERRED, SCOUT_RUNS, LIMIT = 4, 7, 20
 
 
 class Gate:
@@ -97,8 +97,8 @@ class Gate:
 
 
 @asynccontextmanager
-async def started(directory: Path, trial: int | None) -> AsyncIterator[Gate]:
-    workers = WorkerSettings(max_concurrent=LIMIT, preferred_concurrent=PREFERRED, trial_concurrent=trial)
+async def started(directory: Path, scout_runs: int | None) -> AsyncIterator[Gate]:
+    workers = WorkerSettings(max_concurrent=LIMIT, preferred_concurrent=PREFERRED, trial_concurrent=scout_runs)
     async with Runtime(
         settings_directory=directory, defaults=Settings(workers=workers), runs_elsewhere=True
     ) as runtime:
@@ -113,9 +113,9 @@ async def gate(tmp_path: Path) -> AsyncIterator[Gate]:
 
 
 @pytest.fixture
-async def trying(tmp_path: Path) -> AsyncIterator[Gate]:
-    """A gate with a trial. It is one run below the preferred number, and its idle peer b is the scout."""
-    async with started(tmp_path, TRIAL) as made:
+async def scouting(tmp_path: Path) -> AsyncIterator[Gate]:
+    """A gate with a scout. It is one run below the preferred number, and its idle peer b is the scout."""
+    async with started(tmp_path, SCOUT_RUNS) as made:
         made.runtime.limiter.release()
         made.add("b", 0)
         made.elect("b")
@@ -216,63 +216,63 @@ def test_the_reply_of_an_older_gate_has_no_load(more: dict[str, object]) -> None
     assert reply == Reply("b", knows_sender=False, free=True, runs=None, conditional_offers=False)
 
 
-async def test_the_scout_takes_new_runs_up_to_the_trial_number_and_is_then_rarely_asked(trying: Gate) -> None:
-    assert [await trying.place() for _ in range(TRIAL + 20)] == ["b"] * TRIAL + ["self"] * 20
-    assert len(trying.calls) == TRIAL
-    trying.clock.now += DECLINED_SECONDS
-    assert set(await asyncio.gather(*(trying.place() for _ in range(10)))) == {"self"}
-    assert (trying.runs["b"], trying.runtime.running) == (TRIAL, PREFERRED - 1)
-    trying.runs["b"] -= 2
-    trying.clock.now += DECLINED_SECONDS
-    assert [await trying.place() for _ in range(3)] == ["b", "b", "self"]
+async def test_the_scout_takes_new_runs_up_to_its_number_and_is_then_rarely_asked(scouting: Gate) -> None:
+    assert [await scouting.place() for _ in range(SCOUT_RUNS + 20)] == ["b"] * SCOUT_RUNS + ["self"] * 20
+    assert len(scouting.calls) == SCOUT_RUNS
+    scouting.clock.now += DECLINED_SECONDS
+    assert set(await asyncio.gather(*(scouting.place() for _ in range(10)))) == {"self"}
+    assert (scouting.runs["b"], scouting.runtime.running) == (SCOUT_RUNS, PREFERRED - 1)
+    scouting.runs["b"] -= 2
+    scouting.clock.now += DECLINED_SECONDS
+    assert [await scouting.place() for _ in range(3)] == ["b", "b", "self"]
 
 
 @pytest.mark.parametrize(("more_runs", "pod"), [(0, "self"), (1, "c")])
 async def test_a_run_that_the_scout_declines_moves_only_from_a_pod_at_the_preferred_number(
-    trying: Gate, more_runs: int, pod: str
+    scouting: Gate, more_runs: int, pod: str
 ) -> None:
-    trying.add("c", 0)
-    trying.elect("b")
-    trying.runs["b"] = TRIAL
+    scouting.add("c", 0)
+    scouting.elect("b")
+    scouting.runs["b"] = SCOUT_RUNS
     for _ in range(more_runs):
-        trying.runtime.limiter.take()
-    assert await trying.place() == pod
+        scouting.runtime.limiter.take()
+    assert await scouting.place() == pod
 
 
-async def test_the_scout_keeps_its_own_runs_up_to_the_trial_number(trying: Gate) -> None:
-    trying.elect("self")
-    while trying.runtime.running < TRIAL:
-        assert await trying.place() == "self"
-        trying.runtime.limiter.take()
-    assert await trying.place() == "b"
+async def test_the_scout_keeps_its_own_runs_up_to_its_number(scouting: Gate) -> None:
+    scouting.elect("self")
+    while scouting.runtime.running < SCOUT_RUNS:
+        assert await scouting.place() == "self"
+        scouting.runtime.limiter.take()
+    assert await scouting.place() == "b"
 
 
-async def test_a_draining_scout_is_passed_over_and_asked_again_later(trying: Gate) -> None:
-    trying.draining.add("b")
-    assert (await trying.place(), trying.scout.current()) == ("self", "self")
-    trying.draining.clear()
-    trying.clock.now += PAUSE_SECONDS
-    assert await trying.place() == "b"
+async def test_a_draining_scout_is_passed_over_and_asked_again_later(scouting: Gate) -> None:
+    scouting.draining.add("b")
+    assert (await scouting.place(), scouting.scout.current()) == ("self", "self")
+    scouting.draining.clear()
+    scouting.clock.now += PAUSE_SECONDS
+    assert await scouting.place() == "b"
 
 
-async def test_a_slow_scout_delays_one_run_per_pause_and_gets_its_worker_back(trying: Gate) -> None:
-    trying.wait_for_replies(0.01)
-    trying.may_reply.clear()
-    assert await trying.place() == "self"
-    trying.may_reply.set()
-    await until(lambda: trying.calls == [Call.OFFER, Call.RELEASE], "the worker is returned")
+async def test_a_slow_scout_delays_one_run_per_pause_and_gets_its_worker_back(scouting: Gate) -> None:
+    scouting.wait_for_replies(0.01)
+    scouting.may_reply.clear()
+    assert await scouting.place() == "self"
+    scouting.may_reply.set()
+    await until(lambda: scouting.calls == [Call.OFFER, Call.RELEASE], "the worker is returned")
     await settle()
-    assert (trying.early.hold_worker(), trying.runs["b"]) == (False, 0)
-    trying.wait_for_replies(WAIT_TIMEOUT_SECONDS)
-    trying.clock.now += PAUSE_SECONDS
-    assert await trying.place() == "b"
+    assert (scouting.early.hold_worker(), scouting.runs["b"]) == (False, 0)
+    scouting.wait_for_replies(WAIT_TIMEOUT_SECONDS)
+    scouting.clock.now += PAUSE_SECONDS
+    assert await scouting.place() == "b"
 
 
-async def test_a_failing_scout_gets_no_runs(trying: Gate) -> None:
-    [peer] = trying.members.ready()
+async def test_a_failing_scout_gets_no_runs(scouting: Gate) -> None:
+    [peer] = scouting.members.ready()
     for _ in range(MAX_FAILURES):
-        trying.offers.sent(peer)(500)
-    assert (await trying.place(), trying.calls) == ("self", [])
+        scouting.offers.sent(peer)(500)
+    assert (await scouting.place(), scouting.calls) == ("self", [])
 
 
 def test_all_gates_choose_the_same_scout_and_it_changes_only_between_terms() -> None:

@@ -11,12 +11,12 @@ from agentscaler.gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailur
 from agentscaler.gate.egress.rate_limit import BLOCKED_SECONDS, PROMPT_SECONDS, RateLimits
 from agentscaler.gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
 from agentscaler.gate.provider_wait import (
-    CROWDED_SCOUT_SECONDS,
+    CROWDED_START_EVERY_SECONDS,
     FREE_SECONDS,
     RAMP_RUNS_PER_SECOND,
     RAMP_SECONDS,
     RATE_LIMIT_SECONDS,
-    SCOUT_SECONDS,
+    START_EVERY_SECONDS,
     ProviderWait,
 )
 from agentscaler.gate.work.patience import Patience
@@ -244,7 +244,7 @@ async def test_a_route_that_works_without_the_provider_passes_the_held_runs(pod)
     assert (held.done(), free.done(), runtime.limiter.reserve("/search")) == (False, True, True)
     clock.now += FREE_SECONDS + 1
     assert (start_all(runtime, "/search"), held.done()) == (1, False)
-    clock.now += CROWDED_SCOUT_SECONDS
+    clock.now += CROWDED_START_EVERY_SECONDS
     runtime.limiter.pump()
     await held
 
@@ -262,7 +262,7 @@ async def test_a_route_that_often_needs_no_provider_waits_only_if_workers_are_sc
 
 @pytest.mark.parametrize(("runs", "rejects"), [(7, False), (40, True)])
 async def test_a_rate_limit_rejects_no_run_of_a_queue_that_drains(pod, runs, rejects):
-    """Only the scouts start, one in five seconds."""
+    """Only one run starts in five seconds."""
     runtime, wait, providers, clock = pod
     providers.throttled, began = True, clock.now
     queue = [asyncio.create_task(runtime.limiter.acquire(Admission(route="/run"))) for _ in range(runs)]
@@ -276,11 +276,11 @@ async def test_a_rate_limit_rejects_no_run_of_a_queue_that_drains(pod, runs, rej
     assert RATE_LIMIT_SECONDS - 2 < clock.now - began < 50
 
 
-async def test_runs_wait_for_a_bounded_time_and_one_scouts(pod):
+async def test_runs_wait_for_a_bounded_time_and_one_starts_in_each_interval(pod):
     runtime, wait, providers, clock = pod
     providers.throttled = True
     assert start_all(runtime) == 1
-    clock.now += SCOUT_SECONDS
+    clock.now += START_EVERY_SECONDS
     assert start_all(runtime) == 1
     runtime.limiter.resize(2)
     run = asyncio.create_task(runtime.limiter.acquire(Admission(route="/run")))

@@ -116,7 +116,7 @@ class SharingProxy:
                 with suppress(NotSentError):
                     forwarded = Forwarded(time.monotonic() - began, grant.ticket)
                     # A run that goes to the scout says nothing about this pod's load.
-                    return await self._forward(exchange, grant.peer, forwarded, rebalance=not grant.trial)
+                    return await self._forward(exchange, grant.peer, forwarded, rebalance=not grant.to_scout)
                 grant = None
                 admission = Admission(time.monotonic() - began, movable, on_hand_over=granted, returning=True)
         finally:

@@ -79,7 +79,7 @@ class EarlyOffers:
         preferred, until = workers.preferred_concurrent, self._clock() + self._search_seconds
         if (scout := self._scout_with_room(self._scout_id())) is not None:
             terms = Offer(workers.trial_concurrent, client)
-            if (grant := await self._ask(scout, terms, until, trial=True)) is not None:
+            if (grant := await self._ask(scout, terms, until, to_scout=True)) is not None:
                 return grant
             if scout in self._late:
                 self._scout.pause(scout.id)
@@ -95,11 +95,11 @@ class EarlyOffers:
         self._failed_at = self._clock()
         return None
 
-    async def _ask(self, peer: Peer, terms: Offer, until: float, *, trial: bool = False) -> Grant | None:
+    async def _ask(self, peer: Peer, terms: Offer, until: float, *, to_scout: bool = False) -> Grant | None:
         """Make one offer. A peer that has not replied by `until` is late, and its worker is returned."""
         self._open[peer] += 1
         # The call is never canceled, because its result shows the health of the peer.
-        offer = self._tasks.start(self._offer(peer, terms, trial=trial))
+        offer = self._tasks.start(self._offer(peer, terms, to_scout=to_scout))
         try:
             await asyncio.wait([offer], timeout=until - self._clock())
         except asyncio.CancelledError:
@@ -111,15 +111,15 @@ class EarlyOffers:
         offer.add_done_callback(self._release)
         return None
 
-    async def _offer(self, peer: Peer, terms: Offer, *, trial: bool) -> Grant | None:
+    async def _offer(self, peer: Peer, terms: Offer, *, to_scout: bool) -> Grant | None:
         try:
             reply = await self._offers.ask(peer, fewer_than=terms.fewer_than, client=terms.client)
         finally:
             self._open -= Counter([peer])
             self._late.discard(peer)
         if reply is not None and reply.ticket:
-            return Grant(peer, reply.ticket, trial)
-        if trial and reply is not None and not reply.accepting:
+            return Grant(peer, reply.ticket, to_scout)
+        if to_scout and reply is not None and not reply.accepting:
             self._scout.pass_over(peer.id)
         peer.free = False  # its status does not show every reason to decline, such as an open circuit breaker
         return None
@@ -129,12 +129,12 @@ class EarlyOffers:
 
     def _scout_with_room(self, scout: str | None) -> Peer | None:
         """Return the scout if it is a peer that may take a run."""
-        trial = self._runtime.settings.workers.trial_concurrent
-        if scout is None or trial is None or (peer := self._members.with_id(scout)) is None:
+        scout_runs = self._runtime.settings.workers.trial_concurrent
+        if scout is None or scout_runs is None or (peer := self._members.with_id(scout)) is None:
             return None
         if peer.state is not State.READY or peer in self._late or not self._offers.is_healthy(peer):
             return None
-        has_room = peer.free and peer.runs + self._open[peer] < trial
+        has_room = peer.free and peer.runs + self._open[peer] < scout_runs
         is_due = not self._open[peer] and self._clock() >= peer.reported_at + DECLINED_SECONDS
         return peer if has_room or is_due else None
 

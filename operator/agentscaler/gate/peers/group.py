@@ -191,7 +191,7 @@ class Group:
             await asyncio.sleep(_POLL_SECONDS)
 
     def _note_refusal(self, gate: str, status: int | None) -> None:
-        # An agent that refuses at once stays below the trial number, so it would attract and fail every new run.
+        # An agent that refuses at once never fills the scout, so it would attract and fail every new run.
         if status in REFUSAL_STATUSES and self._runtime.settings.workers.trial_concurrent is not None:
             self._scout.pause(gate)
 

@@ -37,11 +37,11 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A worker that a peer has reserved. With `trial`, the run moves because the peer is the scout."""
+    """A worker that a peer has reserved. With `to_scout`, the run moves because the peer is the scout."""
 
     peer: Peer
     ticket: str
-    trial: bool = False
+    to_scout: bool = False
 
 
 def pause_seconds(declined_seconds: float) -> float:

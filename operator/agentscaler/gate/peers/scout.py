@@ -63,7 +63,7 @@ class Scout:
         self._absent_until[gate] = self._clock() + PAUSE_SECONDS
 
     def pause(self, gate: str) -> None:
-        """Stop the trial for a while if `gate` is the scout. No pod replaces it, because the trial may be the cause."""
+        """Leave `gate` alone for a while if it is the scout. No pod replaces it, because its load may be the cause."""
         if gate == self.current():
             self._paused_until = self._clock() + PAUSE_SECONDS
 
