@@ -1,7 +1,4 @@
-"""Interactive users beside one client's batch: in order of arrival, with a fair queue, and with a gateway's fixed cap.
-
-As a program, it plays the arm that its argument describes, on a clock that skips idle time.
-"""
+"""Interactive users beside one client's batch: in order of arrival, with a fair queue, and with a gateway's cap."""
 
 from __future__ import annotations
 
@@ -11,8 +8,6 @@ import subprocess
 import sys
 from dataclasses import asdict, dataclass
 from typing import Final
-
-from benchmarks.gate.virtual_time import virtual_runner
 
 PODS, WORKERS, RUN_SECONDS, BATCH_CONCURRENCY, SECONDS = 4, 8, 3.0, 200, 60.0
 MAX_WAIT_RUNS: Final = 0.2
@@ -54,24 +49,22 @@ class Row:
     result: Result
 
 
+def played(arm: Arm) -> Result:
+    """Play an arm in a process of its own, on a clock that skips idle time."""
+    output = subprocess.run(
+        [sys.executable, "-m", "benchmarks.gate.play", "fairness"],
+        input=json.dumps([asdict(arm)]).encode(),
+        env={"PYTHONHASHSEED": "0", "SSL_CERT_FILE": os.devnull},  # no proxy, and no CA to load
+        stdout=subprocess.PIPE,
+        check=True,
+    ).stdout
+    return Result(**json.loads(output)[0])
+
+
 def measure_all() -> list[Row]:
-    """Play every arm in a process of its own."""
-    rows = []
-    for load, caps in _CAPS.items():
-        for arm in (Arm(load), Arm(load, fair=True), *(Arm(load, cap=each) for each in caps)):
-            argv = [sys.executable, "-m", __name__, json.dumps(asdict(arm))]
-            env = {"PYTHONHASHSEED": "0", "SSL_CERT_FILE": os.devnull}  # no proxy, and no CA to load
-            output = subprocess.run(argv, env=env, stdout=subprocess.PIPE, check=True).stdout
-            rows.append(Row(arm, Result(**json.loads(output))))
-    return rows
-
-
-def main() -> None:
-    with virtual_runner() as runner:
-        from benchmarks.gate import fairness_world  # noqa: PLC0415 (modules bind the clock when they are imported)
-
-        json.dump(asdict(runner.run(fairness_world.play(Arm(**json.loads(sys.argv[1]))))), sys.stdout)
-
-
-if __name__ == "__main__":
-    main()
+    """Play every arm."""
+    return [
+        Row(arm, played(arm))
+        for load, caps in _CAPS.items()
+        for arm in (Arm(load), Arm(load, fair=True), *(Arm(load, cap=each) for each in caps))
+    ]

@@ -7,7 +7,6 @@ import logging
 import random
 import tempfile
 import time
-from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
@@ -21,7 +20,8 @@ from agentscaler.gate.serve import Options, serve
 from agentscaler.gate.transport.address import Address
 from benchmarks.gate import fairness
 from benchmarks.gate.fairness import RUN_SECONDS, SECONDS, Arm, Result
-from benchmarks.gate.pods import client
+from benchmarks.gate.mock_provider import Answer, Call, MockProvider, TokenBucket
+from benchmarks.gate.pods import Handler, client, listen
 from harness.process import free_port
 
 _HOST, _HEADER = "127.0.0.2", "X-User-Id"
@@ -31,27 +31,13 @@ _BATCH_AT, _PHASE_SECONDS = 10.0, 15.0
 _USERS: Final = 1000
 
 
-async def _listen(stack: AsyncExitStack, handler: Callable[[web.BaseRequest], Awaitable[web.Response]]) -> URL:
-    runner = web.ServerRunner(web.Server(handler, handler_cancellation=True, access_log=None), shutdown_timeout=0.01)
-    await runner.setup()
-    stack.push_async_callback(runner.cleanup)
-    await web.TCPSite(runner, _HOST, port := free_port()).start()
+async def _start_agent(stack: AsyncExitStack, handler: Handler) -> URL:
+    stack.push_async_callback((await listen(handler, _HOST, port := free_port())).cleanup)
     return URL(f"http://{_HOST}:{port}")
 
 
-class _Provider:
-    """A token bucket that holds two seconds of calls."""
-
-    def __init__(self) -> None:
-        self._tokens, self._filled_at = 0.0, 0.0
-
-    async def handle(self, request: web.BaseRequest) -> web.Response:
-        call, now = await request.json(), time.monotonic()
-        self._tokens = min(self._tokens + (now - self._filled_at) * _CALLS_PER_SECOND, 2 * _CALLS_PER_SECOND)
-        self._filled_at, passes = now, self._tokens >= 1
-        self._tokens -= passes
-        await asyncio.sleep(call["seconds"] if passes else 0.05)
-        return web.json_response({}, status=200 if passes else 429)
+def _limited(bucket: TokenBucket, call: Call) -> Answer:
+    return Answer(200, call.body["seconds"]) if bucket.take(time.monotonic()) else Answer(429, 0.05)
 
 
 async def _sleeps(request: web.BaseRequest) -> web.Response:
@@ -78,13 +64,14 @@ async def _calls(session: ClientSession, url: str, request: web.BaseRequest) -> 
 async def _start_gates(stack: AsyncExitStack, session: ClientSession, arm: Arm) -> list[Address]:
     limited = arm.load == fairness.RATE_LIMIT
     listens = [Address(_HOST, free_port()) for _ in range(1 if limited else fairness.PODS)]
-    for listen in listens:
+    for inbound in listens:
         egress, directory = Address(_HOST, free_port()), Path(stack.enter_context(tempfile.TemporaryDirectory()))
         work = partial(_calls, session, f"http://{egress}/main/v1/chat/completions")
-        options = Options(await _listen(stack, work if limited else _sleeps), listen, Address(_HOST, free_port()))
+        options = Options(await _start_agent(stack, work if limited else _sleeps), inbound, Address(_HOST, free_port()))
         options = replace(options, settings_dir=directory, memory_limit_bytes=2**32)
         if limited:
-            providers = {"main": await _listen(stack, _Provider().handle)}
+            script = partial(_limited, TokenBucket(_CALLS_PER_SECOND, 2 * _CALLS_PER_SECOND))
+            providers = {"main": URL((await stack.enter_async_context(MockProvider(script, _HOST))).url)}
             options = replace(
                 options, workers=fairness.PODS * fairness.WORKERS, egress_listen=egress, providers=providers
             )

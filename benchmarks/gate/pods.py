@@ -7,7 +7,7 @@ import json
 import sys
 import time
 from collections import defaultdict
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
@@ -24,6 +24,17 @@ _STARTS_AT_ONCE = 5
 _AGENT_HOST = "127.0.0.2"
 """For an agent on 127.0.0.1, a gate reads the kernel's connection table every second. In a pod, that table is small.
 Here it holds the connections of all gates, and reading it would dominate the measurement."""
+
+
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+
+async def listen(handler: Handler, host: str, port: int) -> web.ServerRunner:
+    """Start a server that stops a handler if its client disconnects."""
+    runner = web.ServerRunner(web.Server(handler, handler_cancellation=True, access_log=None), shutdown_timeout=0.01)
+    await runner.setup()
+    await web.TCPSite(runner, host, port, reuse_address=True).start()
+    return runner
 
 
 def gate_process(directory: Path, agent: str, port: int, admin: int, *options: str) -> Process:

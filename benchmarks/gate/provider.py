@@ -16,8 +16,9 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from aiohttp import ClientError, ClientSession, ClientTimeout, web
+from aiohttp import ClientError, ClientSession, ClientTimeout
 
+from benchmarks.gate.mock_provider import Answer, Call, MockProvider, TokenBucket
 from benchmarks.gate.pods import client, gate_process
 from harness.environments import ensure
 from harness.process import Process, free_port, serves
@@ -37,7 +38,8 @@ class Scenario:
     Attributes:
         name: The name in the report.
         phases: The seconds of each phase, and its load relative to `CALLS_PER_SECOND`.
-        status: Returns a call's status, given its body and headers, its arm and the seconds since the start.
+        status: Returns a call's status, given the call, its arm and the seconds since the start.
+        limit_share: The rate of each arm's token bucket, relative to `CALLS_PER_SECOND`.
         marked: How two thirds of the runs differ from the others, if they do. Only the others are reported then.
         names_users: Whether each run names its own `user`.
         arms: The paths to the provider.
@@ -48,13 +50,14 @@ class Scenario:
 
     name: str
     phases: tuple[tuple[float, float], ...]
-    status: Callable[[dict[str, Any], Any, Arm, float], int]
+    status: Callable[[Call, Arm, float], int]
     marked: dict[str, Any] | None = None
     names_users: bool = False
     arms: tuple[str, ...] = (ALONE, GATE)
     pods: int = 1
     workers: int = 64
     patience_seconds: float = 60.0
+    limit_share: float = 1.0
 
 
 @dataclass(slots=True)
@@ -62,21 +65,15 @@ class Arm:
     """One path to the provider, with a token bucket of its own."""
 
     name: str
+    bucket: TokenBucket
     urls: list[str] = field(default_factory=list)
     paid: Counter[str] = field(default_factory=Counter)
     seconds: dict[str, float | None] = field(default_factory=dict)
     """The duration of each run, or None if it failed."""
-    _tokens: float = 0.0
-    _filled_at: float = -2.0
 
-    def take_token(self, now: float, share: float = 1.0) -> int:
-        """Return 200 if the bucket, which holds the calls of two seconds, has a token, and else 429."""
-        rate = share * CALLS_PER_SECOND
-        self._tokens, self._filled_at = min(self._tokens + (now - self._filled_at) * rate, 2 * rate), now
-        if self._tokens < 1:
-            return 429
-        self._tokens -= 1
-        return 200
+    def take_token(self, now: float) -> int:
+        """Return 200 if the bucket has a token, and else 429."""
+        return 200 if self.bucket.take(now) else 429
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,20 +95,20 @@ SCENARIOS: Final = (
     Scenario(
         "150% of a rate limit",
         _OVERLOAD,
-        lambda _, __, arm, now: arm.take_token(now),
+        lambda _, arm, now: arm.take_token(now),
         pods=PODS,
     ),
     Scenario(
         "The same, with a `user` for each run",
         _OVERLOAD,
-        lambda _, __, arm, now: arm.take_token(now),
+        lambda _, arm, now: arm.take_token(now),
         names_users=True,
         pods=PODS,
     ),
     Scenario(
         "503 for 60 s",
         ((150, 0.7),),
-        lambda _, __, ___, now: 503 if OUTAGE[0] <= now < OUTAGE[1] else 200,
+        lambda _, __, now: 503 if OUTAGE[0] <= now < OUTAGE[1] else 200,
         arms=(ALONE, PATIENT, GATE),
         pods=PODS,
         patience_seconds=180,
@@ -120,21 +117,22 @@ SCENARIOS: Final = (
     Scenario(
         "Another tenant is over its limit",
         _PARTIAL,
-        lambda _, headers, arm, now: arm.take_token(now, 0.1) if _TENANT in headers else 200,
+        lambda call, arm, now: arm.take_token(now) if _TENANT in call.headers else 200,
         {"options": {"extra_headers": {_TENANT: "limited"}}},
         workers=16,
+        limit_share=0.1,
     ),
     Scenario(
         "Another tier becomes unavailable",
         _PARTIAL,
-        lambda body, _, __, now: 429 if "service_tier" in body and now > 10 else 200,
+        lambda call, _, now: 429 if "service_tier" in call.body and now > 10 else 200,
         {"options": {"service_tier": "flex"}},
         workers=16,
     ),
     Scenario(
         "Other prompts are too large",
         _PARTIAL,
-        lambda body, *_: 429 if len(body["messages"][0]["content"]) > 1000 else 200,
+        lambda call, *_: 429 if len(call.body["messages"][0]["content"]) > 1000 else 200,
         {"padding": 2000},
         workers=16,
     ),
@@ -147,18 +145,16 @@ class _Stage:
     def __init__(self, scenario: Scenario, directory: Path) -> None:
         self._scenario = scenario
         self._directory = directory
-        self._arms = [Arm(each) for each in scenario.arms]
+        rate = scenario.limit_share * CALLS_PER_SECOND
+        self._arms = [Arm(each, TokenBucket(rate, 2 * rate)) for each in scenario.arms]
         self._began = time.monotonic()
 
     async def start(self, stack: AsyncExitStack, python: Path) -> None:
-        runner = web.ServerRunner(web.Server(self._provide, handler_cancellation=True, access_log=None))
-        await runner.setup()
-        stack.push_async_callback(runner.cleanup)
-        await web.TCPSite(runner, "127.0.0.1", port := free_port()).start()
+        provider = await stack.enter_async_context(MockProvider(self._answer, "127.0.0.1"))
         agents, ready = [], []
         for number, arm in enumerate(self._arms):
             for _ in range(self._scenario.pods):
-                url, agent = f"http://127.0.0.1:{port}/{number}", free_port()
+                url, agent = f"{provider.url}/{number}", free_port()
                 arm.urls.append(f"http://127.0.0.2:{agent}")
                 if arm.name == GATE:
                     listen, admin, egress = free_port(), free_port(), free_port()
@@ -172,7 +168,7 @@ class _Stage:
                     ready.append(f"http://127.0.0.1:{admin}/readyz")
                 agents.append((agent, url, 12 if arm.name == PATIENT else 2))
         argv = [str(python), str(HERE / "provider_agent.py"), json.dumps(agents)]
-        process = Process(argv, self._directory / f"agents-{port}.log")
+        process = Process(argv, self._directory / f"agents-{agents[0][0]}.log")
         process.start()
         stack.callback(process.kill)
         await asyncio.to_thread(process.wait_for, lambda: all(map(serves, ready)), 120, "the gates")
@@ -206,16 +202,15 @@ class _Stage:
                 if response.status == 200:
                     arm.seconds[run["name"]] = time.monotonic() - began
 
-    async def _provide(self, request: web.BaseRequest) -> web.Response:
-        arm, body = self._arms[int(request.path.split("/")[1])], await request.json()
-        status = self._scenario.status(body, request.headers, arm, time.monotonic() - self._began)
+    def _answer(self, call: Call) -> Answer:
+        arm = self._arms[int(call.path.split("/")[1])]
+        status = self._scenario.status(call, arm, time.monotonic() - self._began)
         if status != 200:
             headers = {"Retry-After": "1"} if status == 429 else {}
-            return web.json_response({"error": {"message": "Try again later."}}, status=status, headers=headers)
-        run, step, _ = body["messages"][0]["content"].split(" ")
+            return Answer(status, body={"error": {"message": "Try again later."}}, headers=headers)
+        run, step, _ = call.body["messages"][0]["content"].split(" ")
         arm.paid[run] += 1
-        await asyncio.sleep(random.Random(f"{run}-{step}").lognormvariate(-0.125, 0.5))
-        return web.json_response(_ANSWER)
+        return Answer(200, random.Random(f"{run}-{step}").lognormvariate(-0.125, 0.5), _ANSWER)
 
     def _row(self, arm: Arm, runs: list[str]) -> Row:
         good = sorted(seconds for each in runs if (seconds := arm.seconds[each]) is not None)

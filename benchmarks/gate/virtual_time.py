@@ -1,46 +1,40 @@
-"""Plays cases on a clock that skips idle time, so that a result does not depend on the machine's speed.
-
-The standard input is a JSON list of the cases, each with a flag for the gate. The output is a list of their results.
-"""
+"""An event loop whose clock skips idle time, so that a result does not depend on the machine's speed."""
 
 from __future__ import annotations
 
 import asyncio
-import json
 import selectors
-import sys
 import time
-from dataclasses import asdict
 
 
 class _Skipper(selectors.EpollSelector):
-    """Advances the clock to the next timer if no socket is ready. All sockets belong to this process."""
+    """Advances the clock to the next timer if no socket is ready."""
 
-    now = 1_000.0
+    def __init__(self, now: float, *, has_sockets: bool) -> None:
+        super().__init__()
+        self.now, self._has_sockets = now, has_sockets
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        ready = super().select(None if timeout is None else 0)
+        assert self._has_sockets or timeout is not None, "every task waits for ever"
+        ready = super().select(None if timeout is None else 0) if self._has_sockets else []
         if not ready and timeout:
             self.now += timeout
         return ready
 
 
+class VirtualLoop(asyncio.SelectorEventLoop):
+    """A loop that starts at the time `now`. If it has sockets, both ends of each must belong to it."""
+
+    def __init__(self, now: float = 0.0, *, has_sockets: bool) -> None:
+        self._skipper = _Skipper(now, has_sockets=has_sockets)
+        super().__init__(self._skipper)
+
+    def time(self) -> float:
+        return self._skipper.now
+
+
 def virtual_runner() -> asyncio.Runner:
     """Replace the clock of this process. Call this before importing the gate."""
-    selector = _Skipper()
-    time.monotonic = lambda: selector.now
-    return asyncio.Runner(loop_factory=lambda: asyncio.SelectorEventLoop(selector))
-
-
-def main() -> None:
-    runner = virtual_runner()
-    from benchmarks.gate.cases import Case  # noqa: PLC0415 (modules bind the clock when they are imported)
-    from benchmarks.gate.world import play  # noqa: PLC0415
-
-    with runner:
-        results = [runner.run(play(Case(**case), gated=gated)) for case, gated in json.load(sys.stdin)]
-    json.dump([asdict(each) for each in results], sys.stdout)
-
-
-if __name__ == "__main__":
-    main()
+    loop = VirtualLoop(1_000.0, has_sockets=True)
+    time.monotonic = loop.time
+    return asyncio.Runner(loop_factory=lambda: loop)

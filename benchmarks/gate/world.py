@@ -12,7 +12,6 @@ import random
 import tempfile
 import time
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
@@ -25,7 +24,8 @@ from yarl import URL
 from agentscaler.gate.serve import Options, serve
 from agentscaler.gate.transport.address import Address
 from benchmarks.gate.cases import Case, Result
-from benchmarks.gate.pods import client
+from benchmarks.gate.mock_provider import Answer, Call, MockProvider, TokenBucket
+from benchmarks.gate.pods import client, listen
 from harness.process import free_port
 
 PATIENCE_SECONDS: Final = 180.0
@@ -34,22 +34,15 @@ _LIMITS: Final = ("rate limit", "refusals count")
 _CALM_LOAD, _WINDOW_SECONDS = 0.6, 20.0
 _BAD_FAN, _BAD_SECONDS = 16, 20.0
 
-_Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
-
-async def _listen(handler: _Handler, port: int) -> web.ServerRunner:
-    runner = web.ServerRunner(web.Server(handler, handler_cancellation=True, access_log=None), shutdown_timeout=0.01)
-    await runner.setup()
-    await web.TCPSite(runner, _HOST, port, reuse_address=True).start()
-    return runner
-
-
-class _Provider:
+class _Providers:
     """The main provider, which has the fault, and a backup, which has none."""
 
     def __init__(self, case: Case) -> None:
         self._case = case
-        self.ports = {"main": free_port(), "backup": free_port()}
+        self._main = MockProvider(partial(self._answer, has_fault=True), _HOST, keeps_connections=False)
+        self._backup = MockProvider(partial(self._answer, has_fault=False), _HOST, keeps_connections=False)
+        self.urls = {"main": self._main.url, "backup": self._backup.url}
         self.began = time.monotonic()
         self.paid: Counter[int] = Counter()
         self.created: Counter[int] = Counter()
@@ -57,54 +50,44 @@ class _Provider:
         self._attempts: Counter[str] = Counter()
         calls = 1 if case.agent == "optional calls" else case.calls * (case.fan if case.agent == "fans out" else 1)
         self._rate = case.runs_per_second * (1 - case.plain_share) * calls / _CALM_LOAD
-        self._tokens, self._filled_at = 2 * self._rate + 1, 0.0
+        self._bucket = TokenBucket(self._rate, 2 * self._rate + 1)
         self._window: deque[float] = deque()
 
     async def serve(self) -> None:
         """Serve until canceled."""
-        case, main = self._case, partial(_listen, partial(self._handle, has_fault=True), self.ports["main"])
-        runners = [await _listen(partial(self._handle, has_fault=False), self.ports["backup"]), await main()]
-        try:
+        case = self._case
+        async with self._backup:
             if case.fault == "no connection" and case.agent != "optional calls":
-                await asyncio.sleep(case.fault_seconds[0])
-                await runners.pop().cleanup()
+                async with self._main:
+                    await asyncio.sleep(case.fault_seconds[0])
                 await asyncio.sleep(case.fault_seconds[1] - case.fault_seconds[0])
-                runners.append(await main())
-            await asyncio.Event().wait()
-        finally:
-            for each in runners:
-                await each.cleanup()
+            async with self._main:
+                await asyncio.Event().wait()
 
-    async def _handle(self, request: web.BaseRequest, *, has_fault: bool) -> web.Response:
-        case, call = self._case, await request.json()
-        self._attempts[prompt := call["prompt"]] += 1
+    def _answer(self, call: Call, *, has_fault: bool) -> Answer:
+        case = self._case
+        self._attempts[prompt := call.body["prompt"]] += 1
         chance = random.Random(f"{case.seed} {prompt} {self._attempts[prompt]}")
-        has_fault &= case.agent != "optional calls" or request.path.endswith("/embeddings")
+        has_fault &= case.agent != "optional calls" or call.path.endswith("/embeddings")
         fault = self._fault(chance) if has_fault else None
-        if call["bad"] and has_fault:
+        if call.body["bad"] and has_fault:
             fault = str(case.bad_input)
         self.failed_calls += fault is not None
         if fault in (None, "503 after the work"):
-            creates = request.path.endswith("/batches")
-            (self.created if creates else self.paid)[call["run"]] += 1
-            seconds = random.Random(f"{case.seed} {prompt}").lognormvariate(-0.125, 0.5)
-            await asyncio.sleep(0.1 if creates else seconds if fault is None else 2 + seconds)
+            creates = call.path.endswith("/batches")
+            (self.created if creates else self.paid)[call.body["run"]] += 1
+            work_seconds = random.Random(f"{case.seed} {prompt}").lognormvariate(-0.125, 0.5)
+            seconds = 0.1 if creates else work_seconds if fault is None else 2 + work_seconds
         else:
-            await asyncio.sleep(1e6 if fault == "hangs" else 0.05)
+            seconds = 1e6 if fault == "hangs" else 0.05
         status = 200 if fault is None else int(fault[:3]) if fault[0].isdigit() else 429
-        response = web.json_response({"code": "enforced_spend_limit_reached" * (fault == "spend cap")}, status=status)
-        if fault == "429" and case.retry_after:
-            response.headers["Retry-After"] = "1"
-        response.force_close()
-        return response
+        body = {"code": "enforced_spend_limit_reached" * (fault == "spend cap")}
+        return Answer(status, seconds, body, {"Retry-After": "1"} if fault == "429" and case.retry_after else {})
 
     def _fault(self, chance: random.Random) -> str | None:
         fault, now = self._case.fault, time.monotonic() - self.began
         if fault == "rate limit":
-            self._tokens = min(self._tokens + (now - self._filled_at) * self._rate, 2 * self._rate + 1)
-            self._filled_at, passes = now, self._tokens >= 1
-            self._tokens -= passes
-            return None if passes else "429"
+            return None if self._bucket.take(now) else "429"
         if fault == "refusals count":
             self._window.append(now)
             while self._window[0] < now - _WINDOW_SECONDS:
@@ -169,24 +152,24 @@ class _Agent:
         return False
 
 
-async def _start_pod(stack: AsyncExitStack, case: Case, provider: _Provider, *, gated: bool) -> str:
+async def _start_pod(stack: AsyncExitStack, case: Case, provider: _Providers, *, gated: bool) -> str:
     """Start an agent and its gate, and return the pod's URL."""
     session = await stack.enter_async_context(client(ClientTimeout()))
-    urls, port = {name: f"http://{_HOST}:{each}" for name, each in provider.ports.items()}, free_port()
-    stack.push_async_callback((await _listen(_Agent(case, session, urls).handle, port)).cleanup)
+    urls, port = dict(provider.urls), free_port()
+    stack.push_async_callback((await listen(_Agent(case, session, urls).handle, _HOST, port)).cleanup)
     if not gated:
         return f"http://{_HOST}:{port}"
     directory = Path(stack.enter_context(tempfile.TemporaryDirectory()))
     breaker = dict(zip(("failureRateThresholdPercent", "waitDurationInOpenStateSeconds"), case.breaker, strict=True))
     (directory / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": breaker}))
-    listen, admin, egress = (Address(_HOST, free_port()) for _ in range(3))
-    options = Options(URL(f"http://{_HOST}:{port}"), listen, admin, directory, case.workers, egress_listen=egress)
+    inbound, admin, egress = (Address(_HOST, free_port()) for _ in range(3))
+    options = Options(URL(f"http://{_HOST}:{port}"), inbound, admin, directory, case.workers, egress_listen=egress)
     options = replace(options, providers={name: URL(url) for name, url in urls.items()}, memory_limit_bytes=2**32)
     if case.never_hold:
         options = replace(options, never_hold=case.never_hold)
     stack.push_async_callback(_stop, asyncio.create_task(serve(options)))
     urls |= {name: f"http://{egress}/{name}" for name in urls}
-    return f"http://{listen}"
+    return f"http://{inbound}"
 
 
 async def _stop(task: asyncio.Task[None]) -> None:
@@ -199,7 +182,7 @@ async def play(case: Case, *, gated: bool) -> Result:
     """Send a case's load, and wait for the end of all runs."""
     logging.disable(logging.WARNING)
     random.seed(case.seed)  # the gate's jitter
-    provider, chance = _Provider(case), random.Random(case.seed)
+    provider, chance = _Providers(case), random.Random(case.seed)
     seconds: dict[int, float] = {}
     plain_seconds = [0.0]
 

@@ -30,7 +30,7 @@ from aiohttp import ClientSession, TCPConnector
 
 from harness.process import free_port
 from tests.support.effort import seeds
-from tests.support.gate.differential_stage import KINDS, GatedPod, Pod, Service, send, serve
+from tests.support.gate.differential_stage import KINDS, GatedPod, Pod, Service, send
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
@@ -63,7 +63,7 @@ class World:
 
     async def start(self, stack):
         for service in (self.direct, self.gated):
-            stack.push_async_callback((await serve(service.provide, service.port)).cleanup)
+            await stack.enter_async_context(service.provider)
         for pod in (*self.plain_pods, *self.pods):
             await pod.start_agent()
             stack.push_async_callback(pod.stop_agent)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import math
 import random
-import selectors
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
@@ -14,30 +13,16 @@ from agentscaler.gate.inbound.nested import NestedRuns, Tracked
 from agentscaler.gate.transport.socket_diag import TcpSocket
 from agentscaler_runtime import RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission
+from benchmarks.gate.virtual_time import VirtualLoop
 
 T = TypeVar("T")
 Work = Callable[["Pod"], Awaitable[bool]]
 """What the agent does in a run. It returns whether the run succeeds."""
 
 
-class _Skipper(selectors.SelectSelector):
-    now = 0.0
-
-    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        assert timeout is not None, "every task waits for ever"
-        self.now += timeout
-        return []
-
-
 def play(scenario: Coroutine[Any, Any, T]) -> T:
     """Run a scenario on the virtual clock."""
-    selector = _Skipper()
-
-    class Loop(asyncio.SelectorEventLoop):
-        def time(self) -> float:
-            return selector.now
-
-    with asyncio.Runner(loop_factory=lambda: Loop(selector)) as runner:
+    with asyncio.Runner(loop_factory=lambda: VirtualLoop(has_sockets=False)) as runner:
         return runner.run(scenario)
 
 

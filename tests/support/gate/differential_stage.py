@@ -8,6 +8,8 @@ from contextlib import suppress
 
 from aiohttp import ClientError, web
 
+from benchmarks.gate.mock_provider import Answer, MockProvider
+from benchmarks.gate.pods import listen
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.support import ROOT
 from tests.support.forked import ForkedProcess
@@ -27,33 +29,24 @@ main()
 """
 
 
-async def serve(handler, port):
-    runner = web.ServerRunner(web.Server(handler, handler_cancellation=True), shutdown_timeout=0.01)
-    await runner.setup()
-    await web.TCPSite(runner, "127.0.0.1", port, reuse_address=True).start()
-    return runner
-
-
 class Service:
     """The provider of one copy, and what its agents have seen."""
 
     def __init__(self, client):
         self.client = client
-        self.port = free_port()
+        self.provider = MockProvider(self._answer, "127.0.0.1")
         self.executions = defaultdict(list)
         self.owners = defaultdict(set)
         self.answered = Counter()
 
-    async def provide(self, request):
-        call = await request.json()
-        if "service_tier" in call or request.headers.get("X-Tenant") == "limited":
-            return web.Response(status=429)
-        if call["model"] == "broken":
-            return web.Response(status=500)
-        self.answered[prompt := call["prompt"]] += 1
-        await asyncio.sleep(0.1)
+    def _answer(self, call):
+        if "service_tier" in call.body or call.headers.get("X-Tenant") == "limited":
+            return Answer(429)
+        if call.body["model"] == "broken":
+            return Answer(500)
+        self.answered[prompt := call.body["prompt"]] += 1
         text = "wrong" if prompt.startswith("picky") and self.answered[prompt] == 1 else prompt.upper()
-        return web.json_response({"choices": [{"text": text, "finish_reason": "stop"}]})
+        return Answer(200, 0.1, {"choices": [{"text": text, "finish_reason": "stop"}]})
 
 
 class Pod:
@@ -62,11 +55,11 @@ class Pod:
     def __init__(self, service, number):
         self.service, self.number = service, number
         self.agent_port = free_port()
-        self.url, self.provider_url = f"http://127.0.0.1:{self.agent_port}", f"http://127.0.0.1:{service.port}"
+        self.url, self.provider_url = f"http://127.0.0.1:{self.agent_port}", service.provider.url
         self._runner = None
 
     async def start_agent(self):
-        self._runner = await serve(self._run, self.agent_port)
+        self._runner = await listen(self._run, "127.0.0.1", self.agent_port)
 
     async def stop_agent(self):
         if self._runner is not None:
