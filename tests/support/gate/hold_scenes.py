@@ -245,14 +245,6 @@ async def pings(stage):
     return await stage.call("", timeout_seconds=4)
 
 
-async def bad_prompt(stage):
-    async def answer(_, prompt):
-        return 503 if prompt == "bad" else await asyncio.sleep(2, 200)
-
-    await stage.start(answer, workers=2)
-    return (await asyncio.gather(stage.run("bad"), *(stage.run(str(each), 0.1) for each in range(20))))[0]
-
-
 async def short_hold(stage):
     await stage.start(outage(stage, 70))
     calls = (stage.timed(stage.call(str(retries), timeout_seconds=60, retries=retries)) for retries in (2, 15))
@@ -309,7 +301,7 @@ async def play(scene):
 
 if __name__ == "__main__":
     logging.getLogger().setLevel(logging.ERROR)
-    scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, bad_prompt, short_hold)
+    scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
     scenes += (tight_limit, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
     scenes += (recovers_unnoticed, clients_retry, other_model, long_outage)
     with virtual_runner() as runner:

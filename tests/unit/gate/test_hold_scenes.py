@@ -98,10 +98,6 @@ def test_pings_reach_a_client_before_its_timeout(seen):
     assert seen["pings"] == 200
 
 
-def test_a_prompt_that_always_fails_gives_its_worker_to_waiting_runs(seen):
-    assert seen["bad_prompt"] < 10
-
-
 def test_a_full_hold_neither_ends_the_retries_of_an_sdk_nor_delays_its_fallback_again(seen):
     (few, few_seconds), (many, _) = seen["short_hold"]
     assert (few, many) == (503, 200)
@@ -120,7 +116,6 @@ def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_
         ("client_leaves", "client_left"),
         ("clients_retry", "client_timeout"),
         ("stateful", "not_repeatable"),
-        ("bad_prompt", "worker_needed"),
         ("short_hold", "half_of_timeout"),
         ("dropped", "max_hold_header"),
         ("other_model", "other_model_works"),

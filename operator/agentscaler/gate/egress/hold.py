@@ -279,9 +279,6 @@ class Hold:
         turn.failures += 1
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
         turn.due_at = now + pause * random.uniform(1, 1.5)  # noqa: S311 (calls that failed together must not return together)
-        others_work = self._route.worked_at > self.history.failed_at
-        if status != 429 and turn.failures > FREE_RETRIES and others_work and self._holds.runtime.limiter.waiting:
-            self.call.spent_by = HoldEnd.WORKER_NEEDED
         reason: Enum | None = self._reason_not_to_retry(status, delay_seconds, now)
         if reason is None:
             deadline = self._deadline(now, is_throttled=self._is_throttled)

@@ -24,7 +24,6 @@ class HoldEnd(Enum):
 
     CLIENT_LEFT = "The client of the run has left, and may send the run again."
     CLIENT_TIMEOUT = "The run could no longer finish before its client gives up."
-    WORKER_NEEDED = "Other calls succeed, and queued runs need the worker."
 
     NOT_REPEATABLE = "The provider may have processed the call, or the gate could not buffer its body."
     RETRY_FORBIDDEN = "The provider has asked not to retry the call."
