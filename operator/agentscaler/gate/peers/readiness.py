@@ -23,11 +23,11 @@ def is_probe(method: str, headers: Mapping[str, str]) -> bool:
 
 
 class Readiness:
-    """The result of the most recent probe. `clock` is monotonic, in seconds."""
+    """The result of the probe that ended last. `clock` is monotonic, in seconds."""
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._started = self._decided = 0
+        self._was_probed = False
         self._failed_at = -math.inf
 
     @property
@@ -38,12 +38,9 @@ class Readiness:
     @contextmanager
     def probe(self, status: Callable[[], int | None]) -> Iterator[None]:
         """Track one probe. At its end, `status` returns the agent's status code, or None if it did not respond."""
-        number = self._started = self._started + 1
-        if number == 1:  # as for the kubelet, a pod with a probe is not ready before its first success
-            self._failed_at = self._clock()
+        if not self._was_probed:  # as for the kubelet, a pod with a probe is not ready before its first success
+            self._was_probed, self._failed_at = True, self._clock()
         try:
             yield
         finally:
-            if number > self._decided:  # a probe that timed out can end after the next one
-                self._decided = number
-                self._failed_at = -math.inf if (status() or 0) in range(200, 400) else self._clock()
+            self._failed_at = -math.inf if (status() or 0) in range(200, 400) else self._clock()
