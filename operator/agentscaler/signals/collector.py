@@ -26,14 +26,13 @@ from agentscaler.signals.evaluation.readings import Reading
 from agentscaler.signals.evaluation.rows import MALFORMED
 from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.evaluation.tick import Tick
-from agentscaler.signals.heavy_namespaces import HeavyNamespaces
 from agentscaler.signals.history import History, OnRead, Past
 from agentscaler.signals.intervals import ScrapeIntervals
 from agentscaler.signals.pod_memory import lowest_memory
+from agentscaler.signals.quarantine import Quarantine
 from agentscaler.signals.query import batches, templates
-from agentscaler.signals.query.demand_parts import Suspects
 from agentscaler.signals.query.item import Item
-from agentscaler.signals.query.parts import Parts, divided
+from agentscaler.signals.query.parts import Owner, divided
 from agentscaler.signals.query.plan import Plan, plan
 from agentscaler.signals.query.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.query.request import Override, SignalRequest
@@ -74,15 +73,6 @@ class _GroupKey(NamedTuple):
     batch: batches.Batch
 
 
-class _Sent(NamedTuple):
-    """One group after its shared queries."""
-
-    tick: Tick
-    sender: Sender
-    heavy: Sequence[tuple[Tick, Sender]]
-    """The same for each heavy namespace, whose queries have not been sent yet."""
-
-
 @dataclass(slots=True)
 class _Member:
     request: SignalRequest
@@ -97,9 +87,6 @@ class _Group:
         self.plan: Plan | None = None
         self.readings: dict[Any, tuple[Reading, ...]] = {}
         self.slow = SlowResults()
-        self.parts = Parts()
-        self.suspects = Suspects()
-        self.heavy = HeavyNamespaces()
         self.members: dict[str, _Member] = {}
         """By UID, in the order in which they were last seen."""
 
@@ -126,8 +113,6 @@ class _Group:
         for uid in gone:
             del self.members[uid]
             self.plan = None
-        if gone:
-            self.heavy.keep_only({request.namespace for request in self.requests})
         return gone
 
 
@@ -153,7 +138,8 @@ class Collector:
         self._presets = presets
         self._clock = clock
         self._endpoints = {name: Endpoint(server, clock) for name, server in servers.items()}
-        self._sides = {name: SideQueries(each, clock) for name, each in self._endpoints.items()}
+        self._quarantines = {name: Quarantine(each, clock) for name, each in self._endpoints.items()}
+        self._sides = {name: SideQueries(each, self._quarantines[name]) for name, each in self._endpoints.items()}
         self._intervals = {
             name: ScrapeIntervals(each, self._sides[name], presets, clock) for name, each in self._endpoints.items()
         }
@@ -259,7 +245,8 @@ class Collector:
                     its = [request for request in members if request.namespace in namespaces]
                     past = Past(query_plan, its, start=now - seconds, end=now, step_seconds=step_seconds)
                     parts.append(past)
-                    task = tasks.create_task(past.read(endpoint, partial(seconds_left, endpoint.server), on_read))
+                    left = partial(seconds_left, endpoint.server)
+                    task = tasks.create_task(past.read(endpoint, self._quarantines[key.server], left, on_read))
                     # One after the other, because the responses are large, but a slow one must not use up the time.
                     await asyncio.wait([task], timeout=endpoint.server.timeout_seconds / 2)
         return ChainMap(*(dict(parts[0]), *parts[1:]))  # type: ignore[arg-type]  # it is read only
@@ -454,26 +441,38 @@ class Collector:
         """Query and assess the objects of one server and preset."""
         endpoint = self._endpoints[key[0]]
         before = endpoint.usage.queries
-        groups = self._by_plan(key, requests)
-        sent = await asyncio.gather(*(self._query(*group, now) for group in groups.items()))
-        # Cohorts are read last, so that they never take a connection from a signal.
+        shared: list[tuple[_GroupKey, Sender]] = []
+        alone: list[tuple[_GroupKey, Sender]] = []
+        for group_key, members in self._by_plan(key, requests).items():
+            for namespace, sender in self._senders(group_key, members, now).items():
+                (alone if namespace else shared).append((group_key, sender))
+        await asyncio.gather(*(sender.send() for _, sender in shared))
         patience_seconds = None if on_late is None else PATIENCE_SECONDS
-        read = partial(self._cohorts.read, self._sides[key[0]], now=now, patience_seconds=patience_seconds)
-        cohorts = await asyncio.gather(*(read(tick.plan, tick.countable(with_cohort)) for tick, _, _ in sent))
+        counted: dict[str, Counted] = {}
+
+        async def count(tick: Tick) -> None:
+            countable, sides = tick.countable(with_cohort), self._sides[key[0]]
+            counted.update(
+                await self._cohorts.read(sides, tick.plan, countable, now=now, patience_seconds=patience_seconds)
+            )
+
+        async def send_alone(sender: Sender) -> None:
+            await sender.send()
+            await count(sender.tick)
+
+        # Cohorts are read last, so that they never take a connection from a signal.
+        await asyncio.gather(*(count(sender.tick) for _, sender in shared))
         leaving = await departures if departures is not None else {}
         observations: dict[str, Observation] = {}
         late: list[Late] = []
-        for group_key, (tick, sender, heavy), counted in zip(groups, sent, cohorts, strict=True):
-            assess = partial(self._assess, group_key, now=now, leaving=leaving, counted=counted)
-            slow = self._groups[group_key].slow
-            for pending, members in sender.send_apart(slow, self._clock()).items():
+        waiting = {sender: (asyncio.create_task(send_alone(sender)),) for _, sender in alone}
+        for group_key, sender in shared + alone:
+            assess = partial(self._assess, group_key, sender.tick, now=now, leaving=leaving, counted=counted)
+            for pending, members in sender.send_apart(waiting.get(sender, ())).items():
                 if pending:
-                    late.append(self._later(members, pending, partial(assess, tick, members)))
+                    late.append(self._later(members, pending, partial(assess, members)))
                 else:
-                    observations |= assess(tick, members)
-            for its_tick, its_sender in heavy:
-                pending = (asyncio.create_task(its_sender.send_alone(slow, self._clock)),)
-                late.append(self._later(its_tick.requests, pending, partial(assess, its_tick, its_tick.requests)))
+                    observations |= assess(members)
         for each in late:
             if on_late is None:
                 observations |= await each.observations
@@ -520,22 +519,25 @@ class Collector:
             observations[request.uid] = seen
         return observations
 
-    async def _query(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> _Sent:
-        """Send the shared queries of one group."""
-        query_plan = self._plan(key, requests)
-        group, endpoint = self._groups[key], self._endpoints[key.server]
-        readings = group.readings  # They belong to this plan, which may be replaced during the search.
-
-        def prepare(members: Sequence[SignalRequest]) -> tuple[Tick, Sender]:
-            tick, clock = Tick(query_plan, members, readings), self._clock()
-            return tick, Sender(endpoint, tick, group.parts, group.suspects, heavy=group.heavy, now=now, clock=clock)
-
-        has_searched = await group.heavy.search(endpoint, query_plan.dialect, requests, now=now, clock=self._clock())
-        shared, heavy = group.heavy.separated(requests)
-        tick, sender = prepare(shared)
-        if shared:
-            await sender.send(group.slow, is_decisive=not has_searched)
-        return _Sent(tick, sender, [prepare(members) for members in heavy])
+    def _senders(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> dict[str, Sender]:
+        """Return a sender for each quarantined namespace of one group, and under "" one for all other objects."""
+        query_plan, group = self._plan(key, requests), self._groups[key]
+        quarantined = self._quarantines[key.server].owners
+        members: dict[str, list[SignalRequest]] = {}
+        for each in requests:
+            members.setdefault(each.namespace if Owner(each.namespace) in quarantined else "", []).append(each)
+        return {
+            namespace: Sender(
+                self._endpoints[key.server],
+                self._quarantines[key.server],
+                Tick(query_plan, its, group.readings),
+                group.slow,
+                now=now,
+                clock=self._clock,
+                is_quarantined=bool(namespace),
+            )
+            for namespace, its in members.items()
+        }
 
 
 async def _after(pending: Pending, assess: Callable[[], dict[str, Observation]]) -> dict[str, Observation]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
@@ -30,7 +30,7 @@ MAX_PAUSE_SECONDS: Final = 15.0
 MAX_RETRY_AFTER_SECONDS: Final = 30.0
 """The longest Retry-After that is honored."""
 PASS_TIMEOUTS: Final = 3
-"""A query is not sent if its pass has already lasted this many times the server's timeout."""
+"""The time limit of a pass's first attempts, and again of its searches, as a multiple of the server's timeout."""
 TOLERANCE_SECONDS: Final = 0.05
 LEARN_SECONDS: Final = 60.0
 """Time between two capability detections. The server behind an address may be replaced."""
@@ -104,8 +104,8 @@ class Usage:
 class Endpoint:
     """Sends queries to one server.
 
-    While the whole server is failing, only the first query of a pass is sent, as a probe after each pause. If it
-    succeeds, the others follow at once. A query that fails on its own has its own backoff.
+    While the whole server is failing, only a probe is sent after each pause. If it succeeds, the queries of the pass
+    follow at once. A query that fails on its own has its own backoff.
 
     Args:
         server: The server.
@@ -164,34 +164,40 @@ class Endpoint:
             _logger.info("Detected the capabilities of Prometheus server %s: %s", self.server.name, found)
         self.capabilities = found
 
-    async def ask_pass(self, calls: Calls[T], began: float, narrow: Sequence[Call[T]] = ()) -> list[T | QueryError]:
-        """Send the queries of a pass and return the results in order. If none succeeds, the server counts as down.
+    async def ask_pass(self, calls: Calls[T], probe: Call[object]) -> list[T | QueryError]:
+        """Send the queries of a pass and return the results in order. If none succeeds, the server may count as down.
 
         Args:
-            calls: The queries. The first serves as the probe.
-            began: The start of the pass, monotonic seconds.
-            narrow: Probes for one namespace each. They take turns after a failure that the series of a single
-                namespace can cause. Otherwise that namespace could keep the server down for all others.
+            calls: The queries.
+            probe: A query that selects no tenant's series. It tells a failing server from a heavy namespace.
         """
         if self._is_lacking():
             return [NotConfigured(self._lacking)] * len(calls)
-        if self._down is None:
-            return await self._batch(calls, self._limits(began), decisive=True)
-        if self._clock() < self._down.until:
-            return [self._down.error] * len(calls)
-        down, is_narrow = self._down, self._down.error.of_size and bool(narrow)
-        self._probes += 1
-        probe = await self._send(narrow[self._probes % len(narrow)] if is_narrow else calls[0][1], self._limits(began))
-        if isinstance(probe, QueryError) and not is_rejected(probe):
-            down.failed_again(probe, self._clock())
-            return [probe] * len(calls)
-        self._recovered()
-        if is_narrow:  # The server responds, so the caller has to divide what fails now.
-            return await self._batch(calls, self._limits(began), decisive=False)
-        return [probe, *await self._batch(calls[1:], self._limits(began), decisive=True)]
+        if (down := self._down) is not None:
+            if self._clock() < down.until:
+                return [down.error] * len(calls)
+            if failure := await self._probe(probe):
+                down.failed_again(failure, self._clock())
+                return [failure] * len(calls)
+            self._recovered()
+        limits = self._limits(self._clock())
+        results, sent = await self._send_all(calls, limits)
+        errors = [result for result in sent.values() if isinstance(result, QueryError)]
+        # The server may have responded to the concurrent batch of another group of objects.
+        is_silent = len(errors) == len(sent) and self._answered_at <= limits.queued_at
+        if is_silent and (error := _of_server(errors)) and (error.of_server or await self._probe(probe)):
+            self._went_down(error, self._clock())
+            return [error] * len(calls)  # The same error for all, so that it is reported once.
+        self._back_off(sent)
+        return results
 
     async def ask_more(self, calls: Calls[T], began: float) -> list[T | QueryError]:
-        """Send further queries of a pass, such as retries. Their failure says nothing about the server."""
+        """Send further queries of a pass, such as retries. Their failure says nothing about the server.
+
+        Args:
+            calls: The queries.
+            began: The start of their time limit, monotonic seconds. The rounds of a search share one.
+        """
         return await self._aside(calls, self._limits(began))
 
     async def ask(self, key: object, call: Call[T], timeout_seconds: float | None = None) -> T | QueryError:
@@ -220,22 +226,28 @@ class Endpoint:
             return [NotConfigured(self._lacking)] * len(calls)
         if self._down is not None:
             return [self._down.error] * len(calls)
-        return await self._batch(calls, limits, decisive=False)
+        results, sent = await self._send_all(calls, limits)
+        self._back_off(sent)
+        return results
 
-    async def _batch(self, calls: Calls[T], limits: _Limits, *, decisive: bool) -> list[T | QueryError]:
+    async def _probe(self, probe: Call[object]) -> QueryError | None:
+        """Return the error that shows a failure of the server, or None if it works."""
+        result = await self._send(probe, self._limits(self._clock()))
+        return result if isinstance(result, QueryError) and not is_rejected(result) else None
+
+    async def _send_all(
+        self, calls: Calls[T], limits: _Limits
+    ) -> tuple[list[T | QueryError], dict[object, T | QueryError]]:
+        """Return all results in order, and by key those of the queries that were not paused."""
         paused = {key: self._failing[key].error for key, _ in calls if self._pausing(key, limits.queued_at)}
-        results: list[T | QueryError] = await asyncio.gather(
-            *(_already(paused[key]) if key in paused else self._send(call, limits) for key, call in calls)
-        )
+        due = {key: call for key, call in calls if key not in paused}
+        sent = dict(zip(due, await asyncio.gather(*(self._send(call, limits) for call in due.values())), strict=True))
+        results = paused | sent
+        return [results[key] for key, _ in calls], sent
+
+    def _back_off(self, sent: Mapping[object, object]) -> None:
         now = self._clock()
-        sent = [(key, result) for (key, _), result in zip(calls, results, strict=True) if key not in paused]
-        errors = [result for _, result in sent if isinstance(result, QueryError)]
-        # The server may have responded to the concurrent batch of another group of objects.
-        silent = len(errors) == len(sent) and self._answered_at <= limits.queued_at
-        if decisive and silent and (of_server := _of_server(errors)) is not None:
-            self._went_down(of_server, now)
-            return [of_server] * len(calls)  # The same error for all, so that it is reported once.
-        for key, result in sent:
+        for key, result in sent.items():
             if not isinstance(result, QueryError):
                 self._failing.pop(key, None)
             elif not isinstance(result, NotSent):
@@ -244,7 +256,6 @@ class Endpoint:
                 if not first or result.retry_after_seconds is not None:
                     failing.failed_again(result, now)
         self._forget(now)
-        return results
 
     async def _send(self, call: Call[T], limits: _Limits) -> T | QueryError:
         send = partial(self._in_thread, call, limits)
@@ -340,7 +351,3 @@ def _of_server(errors: Sequence[QueryError]) -> QueryError | None:
     if found := next((error for error in errors if error.of_server), None):
         return found
     return errors[0] if len(errors) > 1 and not any(map(is_rejected, errors)) else None
-
-
-async def _already(error: QueryError) -> QueryError:
-    return error

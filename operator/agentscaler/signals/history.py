@@ -4,20 +4,24 @@ from __future__ import annotations
 
 import asyncio
 from array import array
+from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from itertools import chain
 from math import ceil, isfinite, isnan, nan
 from typing import Final
 
 from agentscaler.catalog.metrics import Metrics
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
-from agentscaler.signals.client.errors import QueryError
+from agentscaler.signals.client.errors import QueryError, is_divisible
 from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.endpoint import Call, Endpoint, Owned
 from agentscaler.signals.evaluation.derived import running_work
 from agentscaler.signals.evaluation.rows import MALFORMED, Key
+from agentscaler.signals.quarantine import Quarantine, SharedQuery
 from agentscaler.signals.query import containers, templates
 from agentscaler.signals.query.item import Item, along
+from agentscaler.signals.query.parts import Owner, Owners, namespaces_of
 from agentscaler.signals.query.plan import Plan, Query
 from agentscaler.signals.query.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.query.request import SignalRequest
@@ -25,10 +29,6 @@ from agentscaler.signals.query.templates import Wanted
 
 ROWS_IN_QUERY: Final = 3
 """Kept small, because a response has a point for every step of every object."""
-PIECES: Final = 8
-"""If a query is too slow or too large, its namespaces continue in this many pieces."""
-MAX_DIVISIONS: Final = 2
-"""This limits the extra queries if a failure has nothing to do with size."""
 _ROUNDING_SECONDS: Final = 0.01
 """Covers the rounding of timestamps to milliseconds."""
 _PAST: Final = tuple(name for name, source in CATALOGUE.items() if source.past)
@@ -64,28 +64,39 @@ class Past(History):
         self._samples: dict[tuple[int, Key], dict[SignalName, array[float]]] = {}
         self.queries = self._queries()
 
-    async def read(self, endpoint: Endpoint, seconds_left: Callable[[], float], on_read: OnRead) -> None:
+    async def read(
+        self, endpoint: Endpoint, quarantine: Quarantine, seconds_left: Callable[[], float], on_read: OnRead
+    ) -> None:
         """Send the queries. Namespaces that share a slow one are separated, so that the others get their history."""
 
-        async def read_piece(names: Sequence[str], queries: Sequence[Query], divisions: int) -> None:
-            owner = frozenset(names)
-            requests = [each for each in self._requests.values() if each.namespace in owner]
+        async def send(owners: Owners) -> QueryError | None:
+            namespaces = namespaces_of(owners)
+            requests = [each for each in self._requests.values() if each.namespace in namespaces]
             scopes = {0, *(self._plan.own[each.overrides].scope for each in requests if each.overrides)}
-            queries = [query for query in queries if query.scope in scopes]
-            size = ceil(len(names) / PIECES)
-            for number, query in enumerate(queries):  # Sequentially, because the responses are large.
-                may_divide = len(names) > 1 and divisions and self._plan.dialect.can_narrow(query.promql, names[:size])
+            # A single namespace goes on after a failure. Range queries cost more, so theirs is no cause for quarantine.
+            may_divide = len(namespaces) > 1 and can_narrow([min(namespaces)])
+            for query in (each for each in self.queries if each.scope in scopes):  # The responses are large.
                 limit = min(endpoint.server.timeout_seconds, seconds_left() / 2) if may_divide else seconds_left()
-                response = await endpoint.ask((query.promql, owner), Owned(owner, self.call(query, owner)), limit)
+                call = Owned(namespaces, self.call(query, namespaces))
+                response = await endpoint.ask((query.promql, namespaces), call, limit)
                 if not isinstance(response, QueryError):
                     await asyncio.to_thread(self.take, query, response)
-                elif may_divide and response.of_size and endpoint.available:
-                    pieces = (names[start : start + size] for start in range(0, len(names), size))
-                    await asyncio.gather(*(read_piece(each, queries[number:], divisions - 1) for each in pieces))
-                    return
+                elif may_divide and is_divisible(response):
+                    return response
             on_read([each.uid for each in requests], self)
+            return None
 
-        await read_piece(sorted({namespace for namespace, _ in self._keys}), self.queries, MAX_DIVISIONS)
+        def can_narrow(namespaces: Collection[str]) -> bool:
+            return all(self._plan.dialect.can_narrow(query.promql, namespaces) for query in self.queries)
+
+        async def read_part(owners: Owners) -> None:
+            if error := await send(owners):
+                failed = namespaces_of(chain.from_iterable(await quarantine.search(history, owners, error, send)))
+                on_read([each.uid for each in self._requests.values() if each.namespace in failed], self)
+
+        history, objects = SharedQuery("history", can_narrow), Counter(namespace for namespace, _ in self._keys)
+        shared, apart = quarantine.divide(history, [Owner(namespace) for namespace in objects], objects)
+        await asyncio.gather(*map(read_part, shared + apart))
 
     def call(self, query: Query, namespaces: Collection[str] = ()) -> Call[QueryResponse]:
         """Return the call that sends one of `queries` for some namespaces, or else for all."""

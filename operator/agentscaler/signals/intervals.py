@@ -192,7 +192,7 @@ class ScrapeIntervals:
 
         subject = ("intervals", first.preset, first.overrides, first.pods is not None and first.uid)
         promql, call = objects_query(metrics, dialect), partial(instant, at=at)
-        query = SideQuery(subject, promql, dialect, timeout_seconds, call, take, is_owned=bool(first.overrides))
+        query = SideQuery(subject, promql, dialect, timeout_seconds, call, take, has_overrides=bool(first.overrides))
         return await self._queries.ask(query, (request.namespace for request in batch))
 
     async def _measure_kubelet(

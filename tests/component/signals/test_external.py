@@ -13,7 +13,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
-from agentscaler.signals.query.demand_parts import MAX_NARROWING_QUERIES
+from agentscaler.signals.quarantine import PIECES
 from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import SignalRequest
 from harness.prometheus import Prometheus
@@ -122,7 +122,7 @@ async def test_refused_parameter_affects_only_its_own_object(prometheus: Prometh
         assert [seen[each.uid].value(SignalName.EXTERNAL_DEMAND) for each in good] == [120] * 5 + [9000]
         for each in refused:
             assert "externalDemand.parameters" in dict(seen[each.uid].problems)[Reason.QUERY_REFUSED]
-    assert max(counts) <= MAX_QUERIES + MAX_NARROWING_QUERIES
+    assert max(counts) <= MAX_QUERIES + 2 * PIECES
     assert bad > 1 or counts[1] < counts[0] - 3, "the search is not repeated"
     await signals.close()
 
@@ -156,8 +156,6 @@ async def test_thousand_backlogs_cost_one_additional_query(prometheus: Prometheu
 
 @pytest.mark.parametrize("status", [503, 500])
 async def test_query_that_times_out_is_narrowed_down_to_its_objects(prometheus: Prometheus, status: int) -> None:
-    """Two slow objects are in different halves, so the search must remember its progress between passes."""
-
     def reading(namespace: str, workload: str, queue: str) -> SignalRequest:
         return request(workload, namespace, external_template="queue", external_parameters=(("queue", queue),))
 
@@ -176,9 +174,8 @@ async def test_query_that_times_out_is_narrowed_down_to_its_objects(prometheus: 
             proxy.seen.clear()
             seen = await signals.collect([*slow, *good], NOW)
             values = [seen[each.uid].value(SignalName.EXTERNAL_DEMAND) for each in good]
-            assert values[-1] == 9000, "the first pass frees the other namespace"
-            assert sum("costly" in form["query"] for _, form, _ in proxy.seen) <= 4, "a pass halves only once"
-            assert number < 4 or values[:-1] == [120] * 14
+            assert values == [120] * 14 + [9000]
+            assert sum("costly" in form["query"] for _, form, _ in proxy.seen) <= (3 if number else 6)
         await signals.close()
     for each in slow:
         assert status == 500 or "externalDemand selects" in dict(seen[each.uid].problems)[Reason.QUERY_FAILED]

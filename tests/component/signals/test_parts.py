@@ -17,6 +17,7 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.evaluation.continuity import LASTING_SECONDS
 from agentscaler.signals.evaluation.slow import Slow, SlowResults
+from agentscaler.signals.quarantine import PIECES, REMEMBERED_SECONDS
 from agentscaler.signals.query import parts
 from agentscaler.signals.query.plan import Query
 from agentscaler.signals.query.request import Override
@@ -265,14 +266,14 @@ async def test_group_whose_queries_all_fail_does_not_fail_the_server(url):
 
 async def test_parts_fail_independently(passes, monkeypatch):
     monkeypatch.setattr(parts, "MAX_OBJECTS", 2)
-    passes.fail(LOAD, "team-3", status=400)
+    passes.fail(LOAD, "team-3", status=403)  # No namespace can cause this status, so there is no search.
     seen = await passes.next(*(request(namespace=team) for team in TEAMS))
     assert [seen[f"{team}/researcher"].value(SignalName.IN_FLIGHT) for team in TEAMS] == [7, 7, None, None]
     assert [bool(seen[f"{team}/researcher"].problems) for team in TEAMS] == [False, False, True, True]
     assert (len(passes.sent(LOAD)), len(passes.sent(ERRORS))) == (3, 2)
 
 
-async def test_oversized_query_is_halved_until_one_namespace_fails_alone(passes):
+async def test_oversized_query_is_divided_until_one_namespace_fails_alone(passes):
     everyone = [request(namespace=team) for team in TEAMS]
     passes.fail(LOAD, "team-3", status=422)
     values = []
@@ -280,9 +281,9 @@ async def test_oversized_query_is_halved_until_one_namespace_fails_alone(passes)
         seen = await passes.next(*everyone)
         values.append([seen[each.uid].value(SignalName.IN_FLIGHT) for each in everyone])
     assert values == [[7, 7, 7, None]] * 3
-    assert (len(passes.sent(LOAD)), len(passes.sent(ERRORS))) == (3, 1), "three parts"
+    assert (len(passes.sent(LOAD)), len(passes.sent(ERRORS))) == (2, 2), "that namespace has queries of its own"
     passes.fail(LOAD, times=0)
-    passes.clock.seconds += parts.SPLIT_SECONDS
+    passes.clock.seconds += REMEMBERED_SECONDS
     await passes.next(*everyone)
     assert len(passes.sent(LOAD)) == 1
 
@@ -293,7 +294,7 @@ async def test_refused_query_is_narrowed_down_to_one_of_many_namespaces_in_one_p
     seen = await passes.next(*everyone)
     failed = [each.namespace for each in everyone if seen[each.uid].signal(SignalName.IN_FLIGHT).health is Health.ERROR]
     assert failed == ["team-3"]
-    assert len(passes.sent(LOAD)) == 1 + 2 * 6
+    assert len(passes.sent(LOAD)) == 1 + 2 * PIECES
 
 
 async def test_query_that_times_out_is_narrowed_down_to_one_namespace_and_stays_so(passes):
@@ -302,7 +303,7 @@ async def test_query_that_times_out_is_narrowed_down_to_one_namespace_and_stays_
     for _ in range(6):
         await passes.next(*everyone)
     for _ in range(3):
-        passes.clock.seconds += parts.SPLIT_SECONDS / 2
+        passes.clock.seconds += REMEMBERED_SECONDS / 2
         late = []
         seen = await passes.signals.collect(everyone, START, on_late=late.append)
         assert "team-3/researcher" not in seen, "the pass does not wait for it"
@@ -311,16 +312,13 @@ async def test_query_that_times_out_is_narrowed_down_to_one_namespace_and_stays_
         assert [seen[f"{team}/researcher"].value(SignalName.IN_FLIGHT) for team in TEAMS] == [7, 7, 7, None]
 
 
-@pytest.mark.parametrize(("others", "passes_needed"), [(0, 1), (60, 2)])
+@pytest.mark.parametrize("others", [0, 60])
 @pytest.mark.parametrize("is_override", [False, True])
-async def test_neighbors_of_a_namespace_that_times_out_have_their_load_after_two_passes_at_most(
-    passes, others, passes_needed, is_override
-):
+async def test_neighbors_of_a_namespace_that_times_out_have_their_load_in_the_same_pass(passes, others, is_override):
     names = (*TEAMS, *(f"other-{number:02}" for number in range(others)))
     everyone = [overriding(name, "agent_queue_depth") if is_override else request(namespace=name) for name in names]
     passes.fail(LOAD, "team-3", *(["agent_queue_depth"] if is_override else []), status=503)
-    for _ in range(passes_needed):
-        seen = await passes.next(*everyone)
+    seen = await passes.next(*everyone)
     load = 3 if is_override else 7
     assert [seen[f"{team}/researcher"].value(SignalName.IN_FLIGHT) for team in TEAMS] == [load, load, load, None]
 
@@ -344,10 +342,13 @@ async def test_namespace_for_which_every_query_fails_is_not_taken_for_an_outage(
     assert loads == dict.fromkeys(TEAMS, 7) | {heavy: None}
 
 
-async def test_query_that_is_refused_for_every_namespace_is_halved_only_once_in_a_pass(passes):
+async def test_query_that_is_refused_for_every_namespace_is_not_searched_in_every_pass(passes):
     passes.fail(LOAD, status=422)
-    await passes.next(*(request(namespace=team) for team in TEAMS))
-    assert len(passes.sent(LOAD)) == 3
+    counts = []
+    for _ in range(3):
+        await passes.next(*(request(namespace=team) for team in TEAMS))
+        counts.append((len(passes.sent(LOAD)), len(passes.sent(ERRORS))))
+    assert counts == [(1 + len(TEAMS), 1), (1, 1), (1, 1)]
 
 
 @pytest.mark.parametrize("sizes", [[100] * 17, [1] * 600, [1, 5000, 1], [999, 999, 2]])

@@ -199,7 +199,7 @@ async def test_neighbors_of_a_heavy_namespace_get_their_history_first(monkeypatc
         if "heavy" not in promql:
             answered.append(promql)
             return QueryResponse([])
-        if "n00" not in promql:
+        if not any(name in promql for name in names[1:]):
             assert others_are_read.wait(60)
         raise TimedOut("no response")
 

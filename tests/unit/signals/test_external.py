@@ -142,7 +142,7 @@ def test_long_query_is_split_for_a_server_with_a_length_limit() -> None:
     parts = external.queries(SERVER, ("queue",), requests, replace(ALL, long_queries=False))
     assert len(whole.promql) > LONG_BYTES >= max(len(part.promql) for part in parts)
     assert union([part.promql for part in parts]) == whole.promql
-    assert len({part.name for part in parts}) == len(parts)
+    assert sorted(key for part in parts for key in part.objects) == sorted(whole.objects)
 
 
 def test_templates_beyond_the_budget_are_refused_the_most_shared_ones_first() -> None:

@@ -14,10 +14,10 @@ from agentscaler.signals import cohort_reader
 from agentscaler.signals.client.errors import QueryError, Refused, TimedOut
 from agentscaler.signals.client.prometheus import PrometheusClient, QueryResponse
 from agentscaler.signals.client.servers import Server
-from agentscaler.signals.collector import Collector
+from agentscaler.signals.collector import Collector, Late
 from agentscaler.signals.intervals import MAX_MEASUREMENTS, REFRESH_SECONDS
+from agentscaler.signals.quarantine import PIECES, REMEMBERED_SECONDS
 from agentscaler.signals.query.cohorts import EXPORTING
-from agentscaler.signals.query.parts import PIECES
 from agentscaler.signals.query.request import SignalRequest
 
 NAMES = [f"team-{number:02}" for number in range(40)]
@@ -83,19 +83,21 @@ async def test_only_the_namespace_that_breaks_a_query_lacks_its_interval_and_coh
     assert [name for name in NAMES if rig.collector._intervals["main"].of_containers(name) != 120] == [HEAVY]
 
 
-async def test_pass_does_not_wait_for_that_namespace_again_and_it_returns_once_it_succeeds(rig: Rig) -> None:
+async def test_pass_does_not_wait_for_that_namespace_again_and_it_returns_later(rig: Rig) -> None:
     rig.failing = "nothing"
     await rig.observe(NAMES)
     rig.failing = HEAVY
     await rig.observe(NAMES, REFRESH_SECONDS)
     rig.released.clear()
-    seen = await asyncio.wait_for(rig.observe(NAMES, REFRESH_SECONDS, on_late=[].append), 30)
-    assert [name for name in NAMES if not seen[name].counts_cohorts] == [HEAVY]
+    late: list[Late] = []
+    seen = await asyncio.wait_for(rig.observe(NAMES, REFRESH_SECONDS, on_late=late.append), 30)
+    assert [name for name in NAMES if name not in seen or not seen[name].counts_cohorts] == [HEAVY]
     rig.failing = "nothing"
     rig.released.set()
+    await asyncio.gather(*(each.observations for each in late))
     await asyncio.gather(*rig.collector._sides["main"]._tasks)
-    await rig.observe(NAMES, REFRESH_SECONDS)
-    await rig.observe(NAMES, REFRESH_SECONDS)
+    assert (await rig.observe(NAMES, REFRESH_SECONDS))[HEAVY].counts_cohorts
+    await rig.observe(NAMES, REMEMBERED_SECONDS)
     assert len(rig.sent) == 3
 
 

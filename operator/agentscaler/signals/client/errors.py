@@ -111,6 +111,6 @@ def is_rejected(result: object) -> bool:
     return isinstance(result, Refused) and not result.of_server
 
 
-def is_too_heavy(result: object) -> bool:
-    """Return whether a query may have failed for its cost, and was slow to do so. A refusal is quick."""
-    return isinstance(result, QueryError) and result.of_size and not is_rejected(result)
+def is_divisible(error: QueryError | None) -> bool:
+    """Return whether the series or the parameters of a single owner can have caused a failure."""
+    return error is not None and (error.of_size or is_rejected(error))

@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.catalog.metrics import Metrics
 from agentscaler.core.model.observation import Observation
-from agentscaler.signals.client.errors import QueryError, is_rejected
+from agentscaler.signals.client.errors import QueryError
 from agentscaler.signals.evaluation import distribution, health
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.evaluation.readings import Reading, readings_of
@@ -76,11 +76,6 @@ class Tick:
     def has_failed(self, request: SignalRequest) -> bool:
         """Return whether a query failed that covers an object."""
         return any(isinstance(why, QueryError) for _, why in self._faults_of(request))
-
-    def is_answered(self, namespace: str) -> bool:
-        """Return whether the server has evaluated or refused each query of the preset's metrics for a namespace."""
-        faults = (why for query, why in self._faults.get(namespace, ()) if query.scope == 0)
-        return all(isinstance(why, str) or is_rejected(why) for why in faults)
 
     def _faults_of(self, request: SignalRequest) -> Faults:
         if not self._faults:

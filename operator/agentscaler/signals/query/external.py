@@ -182,16 +182,9 @@ def queries(
                 text = union([text, tagged(doubt_row(name), doubt)])
             found.setdefault(name, {})[request.namespace, request.workload] = text
     return [
-        Query(
-            0,
-            frozenset({row(template)}),
-            union(list(part.values())),
-            name=f"{row(template)}{number or ''}",
-            template=template,
-            objects=frozenset(part),
-        )
+        Query(0, frozenset({row(template)}), union(list(part.values())), template, frozenset(part))
         for template, texts in sorted(found.items())
-        for number, part in enumerate(_parts(texts, capabilities))
+        for part in _parts(texts, capabilities)
     ]
 
 

@@ -44,17 +44,10 @@ class Query:
     rows: frozenset[str]
     promql: str
     """Not yet restricted to the namespaces of a pass. See `Dialect.narrowed`."""
-    name: str = ""
-    """The key for backoff, if the text changes between passes."""
     template: str = ""
     """The demand template, if the query is for one."""
     objects: frozenset[tuple[str, str]] = frozenset()
     """The namespace and workload of each object that a demand query names."""
-
-    @property
-    def key(self) -> str:
-        """What identifies the query across passes."""
-        return self.name or self.promql
 
 
 @dataclass(frozen=True, slots=True)

@@ -14,6 +14,8 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.collector import Collector, Late
 from agentscaler.signals.endpoint import THREADS, THREADS_OF_OWNER
 from agentscaler.signals.evaluation.continuity import Continuity
+from agentscaler.signals.quarantine import MAX_NAMESPACES, PIECES, REMEMBERED_SECONDS
+from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import SignalRequest
 
 pytestmark = pytest.mark.varies
@@ -68,18 +70,51 @@ def with_heavy(count: int) -> list[str]:
     return [HEAVY, *(f"n{number:02}" for number in range(count - 1))]
 
 
-@pytest.mark.parametrize("count", [4, 30])
-@pytest.mark.parametrize("has_pass_between", [False, True])
-async def test_the_neighbors_of_a_heavy_namespace_have_their_load_in_its_second_pass(
-    rig: Rig, count: int, has_pass_between: bool
-) -> None:
+@pytest.mark.parametrize("count", [2, 4, 30, 200])
+async def test_the_neighbors_of_a_heavy_namespace_have_their_load_in_the_first_pass(rig: Rig, count: int) -> None:
     namespaces = with_heavy(count)
+    assert await rig.blind(namespaces) == {HEAVY}
+    assert len(rig.sent) <= 2 * MAX_QUERIES + 3 * PIECES, "one search serves all queries"
+    assert await rig.blind(namespaces) == rig.late == {HEAVY}
+
+
+async def test_the_search_starts_although_the_first_attempts_have_used_up_their_time(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def instant(_client: PrometheusClient, promql: str, *_: float) -> QueryResponse:
+        if HEAVY in promql and "n00" in promql:
+            rig.now += 20
+        return rig.instant(promql)
+
+    monkeypatch.setattr(PrometheusClient, "instant", instant)
+    await rig.blind(with_heavy(4))
+    assert await rig.blind(with_heavy(4)) == rig.late == {HEAVY}
+
+
+async def test_history_uses_what_a_pass_has_found(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    namespaces = with_heavy(30)
+    await rig.blind(namespaces)
+    rig.sent.clear()
+    monkeypatch.setattr(PrometheusClient, "range", rig.instant)
+    await rig.collector.history([SignalRequest(each, each, "agent", "main", "generic") for each in namespaces], rig.now)
+    assert {(HEAVY in each, "n00" in each) for each in rig.sent} == {(True, False), (False, True)}
+
+
+async def test_a_server_that_fails_for_every_namespace_is_not_flooded(rig: Rig) -> None:
+    namespaces = [f"{HEAVY}-{number}" for number in range(200)]  # It still responds to the probe.
     assert await rig.blind(namespaces) == set(namespaces)
-    for _ in range(2):
-        if has_pass_between:
-            assert not await rig.blind(["other", "third"])
-        assert await rig.blind(namespaces) == {HEAVY}
-    assert rig.late == {HEAVY}
+    assert len(rig.sent) <= MAX_QUERIES * (1 + PIECES)
+    assert await rig.blind(namespaces) == set(namespaces)
+    assert len(rig.sent) <= MAX_QUERIES
+    assert not rig.late
+
+
+async def test_the_number_of_quarantined_namespaces_is_limited(rig: Rig) -> None:
+    namespaces = [f"{HEAVY}-{number}" for number in range(MAX_NAMESPACES + 2)]
+    for each in namespaces:
+        await rig.blind([each], after_seconds=1)
+    await rig.blind(namespaces)
+    assert len(rig.late) == MAX_NAMESPACES
 
 
 async def test_a_heavy_namespace_that_is_due_alone_is_not_awaited_and_later_shares_queries_again(rig: Rig) -> None:
@@ -88,7 +123,7 @@ async def test_a_heavy_namespace_that_is_due_alone_is_not_awaited_and_later_shar
     assert await rig.blind([HEAVY]) == rig.late == {HEAVY}
     rig.failing = None
     assert not await rig.blind([HEAVY])
-    assert not await rig.blind([HEAVY])
+    assert not await rig.blind([HEAVY], REMEMBERED_SECONDS)
     assert not rig.late
 
 
