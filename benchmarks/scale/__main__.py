@@ -26,6 +26,7 @@ def main() -> None:
     parser.add_argument("--log", type=Path, help="write the operator's log to this file")
     parser.add_argument("--unused", type=Unused, choices=Unused, help="give the services a gate and no load")
     parser.add_argument("--baseline", action="append", default=[], help="also run the operator of this commit")
+    parser.add_argument("--cpu-limit", type=float, help="limit each operator to this many cores after the creation")
     arguments = parser.parse_args()
     console = Console(soft_wrap=True)
     rows: list[Row] = []
@@ -44,7 +45,7 @@ def main() -> None:
         )
         for baseline in ("", *arguments.baseline)
     ]
-    with closing(measure(stages, arguments.rest_seconds, progress)) as measured:
+    with closing(measure(stages, arguments.rest_seconds, progress, arguments.cpu_limit)) as measured:
         for row in measured:
             rows.append(row)
             progress(f"{row.phase}: done")

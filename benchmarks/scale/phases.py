@@ -9,6 +9,7 @@ from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack
 from math import inf
 
+from benchmarks.scale.cpu_limit import limited
 from benchmarks.scale.gauges import read
 from benchmarks.scale.stage import REACTING, Stage
 from benchmarks.scale.window import Row, Window
@@ -25,19 +26,25 @@ PROGRESS_SECONDS = 30.0
 Log = Callable[[str], None]
 
 
-def measure(stages: Sequence[Stage], rest_seconds: float, progress: Log) -> Generator[Row, None, None]:
+def measure(
+    stages: Sequence[Stage], rest_seconds: float, progress: Log, cpu_cores: float | None = None
+) -> Generator[Row, None, None]:
     """Measure the phases one after the other. A phase that does not finish in time still yields its row.
 
     Args:
         stages: The components of each operator. All rest at the same time, so the machine's speed affects them alike.
         rest_seconds: The duration of the idle phase.
         progress: Receives progress messages, and findings that do not fit into a row.
+        cpu_cores: The CPU limit of each operator, from the idle phase on.
     """
     with ExitStack() as running:
         for stage in stages:
             progress(f"starting the control plane, Prometheus and the operator of {stage.baseline or 'the work tree'}")
             yield _create(running.enter_context(stage), progress)
             _settle(stage, progress)
+        if cpu_cores:
+            for stage in stages:
+                running.enter_context(limited(stage.operator, cpu_cores))
         yield from _rest(stages, rest_seconds, progress)
         yield from (_react(stage, progress) for stage in stages if stage.unused is None)
 
