@@ -17,7 +17,7 @@ from typing import Final
 
 from cachetools import TTLCache
 
-from agentscaler.signals.client.errors import QueryError, is_divisible
+from agentscaler.signals.client.errors import QueryError, is_divisible, is_rejected
 from agentscaler.signals.endpoint import Endpoint
 from agentscaler.signals.query.parts import Owner, Owners, by_namespace, divided, namespaces_of
 
@@ -100,8 +100,9 @@ class Quarantine:
         if not is_divisible(error) or not self._endpoint.available:
             return {owners: error}
         failures = await self._narrow(query, owners, error, send)
-        if owners in failures and len(namespaces_of(owners)) > 1:
-            return failures  # Nothing has succeeded, so the failures say nothing about any namespace.
+        # Without any success, the cause is unknown. A single namespace is blamed only if passes have to wait for it.
+        if owners in failures and (len(namespaces_of(owners)) > 1 or is_rejected(error)):
+            return failures
         if not failures:
             self._factors[query.subject] = min(2 * self._factors.get(query.subject, 1), PIECES)
         elif not self._admit(frozenset().union(*(piece for piece, why in failures.items() if is_divisible(why)))):

@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.signals.client.errors import TimedOut
+from agentscaler.signals.client.errors import Refused, TimedOut
 from agentscaler.signals.client.prometheus import PrometheusClient, QueryResponse
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.collector import Collector, Late
@@ -107,6 +107,20 @@ async def test_a_server_that_fails_for_every_namespace_is_not_flooded(rig: Rig) 
     assert await rig.blind(namespaces) == set(namespaces)
     assert len(rig.sent) <= MAX_QUERIES
     assert not rig.late
+
+
+async def test_a_query_that_the_server_refuses_for_everyone_quarantines_nobody(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def instant(_client: PrometheusClient, promql: str, *_: float) -> QueryResponse:
+        if '"inFlightMax"' in promql:
+            raise Refused("unknown function", 400)
+        return QueryResponse([])
+
+    monkeypatch.setattr(PrometheusClient, "instant", instant)
+    for namespaces in (["a"], ["b"], ["a", "b"], ["a", "b"]):
+        assert await rig.blind(namespaces) == set(namespaces)
+        assert not rig.late
 
 
 async def test_the_number_of_quarantined_namespaces_is_limited(rig: Rig) -> None:
