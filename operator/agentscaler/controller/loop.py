@@ -16,7 +16,7 @@ nor call each other, and all of them after the first use the resolved spec.
 A pass does not wait for the queries that an object has for itself, such as those of its overrides. The object
 continues when they end (`Loop._follow_up`), and skips the passes until then. The same holds for its history after a
 restart (`Loop._restore`). A pass waits only briefly for reads of the cluster. An object whose reads take longer is left
-as it is, and stays due.
+as it is, and stays due. So does an object whose queries an overloaded pass has had no time for.
 
 A request that a standby holds cannot wait for the next pass. While an object has a standby, each of its events
 reconciles it at once, with the signals of its last pass (`Loop._hurry`). Each namespace has a rate limit for that.
@@ -229,10 +229,7 @@ class Loop:
                 continue  # It was reconciled during the reads, so they are outdated.
             if self._scheduler.is_outdated(tracked):
                 continue
-            if tracked.state is None:
-                with self._isolated(item):
-                    decisions.restore_state(tracked, reading.live, history.get(item.uid, ()))
-            tracked.task = self._start(self._in_turn(item, reading, now))
+            tracked.task = self._start(self._in_turn(item, reading, history, now))
             tasks.append(tracked.task)
         return tasks
 
@@ -316,12 +313,15 @@ class Loop:
         with self._isolated(item):
             resolve.resolve_spec(tracked)
             if (reading := self._observer.reread(tracked, now)) is not None:
-                tracked.task = self._start(self._in_turn(item, reading, now))
+                tracked.task = self._start(self._in_turn(item, reading, {}, now))
 
-    async def _in_turn(self, item: WorkItem, reading: Reading, now: float) -> None:
+    async def _in_turn(self, item: WorkItem, reading: Reading, history: History, now: float) -> None:
         async with self._slots.of(item.tracked.record.namespace):
             # An object at rest never waits for I/O. Without this, thousands of them would delay probes and the Lease.
             await asyncio.sleep(0)
+            if item.tracked.state is None:  # Replaying a history costs several decisions, so it takes a turn too.
+                with self._isolated(item):
+                    decisions.restore_state(item.tracked, reading.live, history.get(item.uid, ()))
             if not item.has_failed:
                 with self._isolated(item):
                     await self._reconcile(item, reading, now)

@@ -9,6 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
+from math import inf
 from typing import Any, Final, NamedTuple
 
 from agentscaler.catalog.metrics import Metrics
@@ -17,7 +18,7 @@ from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.client.errors import QueryError, UnknownServer
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.cohort_reader import CohortReader
-from agentscaler.signals.endpoint import Endpoint, OfObject, Owned, instant
+from agentscaler.signals.endpoint import PASS_TIMEOUTS, Endpoint, OfObject, Owned, instant
 from agentscaler.signals.evaluation import derived
 from agentscaler.signals.evaluation.cohorts import Counted
 from agentscaler.signals.evaluation.continuity import Continuity
@@ -29,15 +30,16 @@ from agentscaler.signals.evaluation.tick import Tick
 from agentscaler.signals.history import History, OnRead, Past
 from agentscaler.signals.intervals import ScrapeIntervals
 from agentscaler.signals.pod_memory import lowest_memory
-from agentscaler.signals.quarantine import Quarantine
+from agentscaler.signals.quarantine import Quarantine, SharedQuery
 from agentscaler.signals.query import batches, templates
 from agentscaler.signals.query.item import Item
-from agentscaler.signals.query.parts import Owner, divided
+from agentscaler.signals.query.parts import Owner, Owners, divided
 from agentscaler.signals.query.plan import Plan, plan
 from agentscaler.signals.query.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.query.request import Override, SignalRequest
 from agentscaler.signals.sender import Pending, Sender
 from agentscaler.signals.side_queries import SideQueries
+from agentscaler.signals.turns import send_in_turns
 
 GONE_SECONDS: Final = 900.0
 """An object that was not requested for this long is dropped from the plan. The longest reconcile interval is 300 s."""
@@ -77,6 +79,7 @@ class _GroupKey(NamedTuple):
 class _Member:
     request: SignalRequest
     seen_at: float
+    queried_at: float = -inf
     continuity: Continuity = field(default_factory=Continuity)
 
 
@@ -178,7 +181,7 @@ class Collector:
         with_cohort: Collection[str] = (),
         on_late: Callable[[Late], None] | None = None,
     ) -> dict[str, Observation]:
-        """Return one observation for each object.
+        """Return the observations of some objects.
 
         A server failure never raises. The affected signals have the health Error, and `problems` gives the cause.
 
@@ -188,7 +191,8 @@ class Collector:
             departures: Terminating and deleted pods. It is awaited after the queries, so both can run concurrently.
             with_cohort: The UIDs of the objects whose next cohort is read. Each cohort is returned only once.
             on_late: Receives the objects that have queries of their own, which are then neither awaited nor returned.
-                Do not request them again before their observations have arrived.
+                Do not request them again before their observations have arrived. With it, a pass that runs out of time
+                also omits some objects. They are first when they are requested again.
 
         Returns:
             Observations by UID.
@@ -441,12 +445,18 @@ class Collector:
         """Query and assess the objects of one server and preset."""
         endpoint = self._endpoints[key[0]]
         before = endpoint.usage.queries
-        shared: list[tuple[_GroupKey, Sender]] = []
-        alone: list[tuple[_GroupKey, Sender]] = []
-        for group_key, members in self._by_plan(key, requests).items():
-            for namespace, sender in self._senders(group_key, members, now).items():
-                (alone if namespace else shared).append((group_key, sender))
-        await asyncio.gather(*(sender.send() for _, sender in shared))
+        groups = {
+            sender: group_key
+            for group_key, members in self._by_plan(key, requests).items()
+            for sender in self._senders(group_key, members, now)
+        }
+
+        def queried_at(sender: Sender) -> float:
+            return max(self._groups[groups[sender]].members[each.uid].queried_at for each in sender.tick.requests)
+
+        until = inf if on_late is None else self._clock() + PASS_TIMEOUTS * endpoint.server.timeout_seconds
+        awaited = sorted((each for each in groups if not each.is_quarantined), key=queried_at)
+        shared = await send_in_turns(awaited, lambda: self._clock() > until)
         patience_seconds = None if on_late is None else PATIENCE_SECONDS
         counted: dict[str, Counted] = {}
 
@@ -461,14 +471,14 @@ class Collector:
             await count(sender.tick)
 
         # Cohorts are read last, so that they never take a connection from a signal.
-        await asyncio.gather(*(count(sender.tick) for _, sender in shared))
+        await asyncio.gather(*(count(sender.tick) for sender in shared))
         leaving = await departures if departures is not None else {}
         observations: dict[str, Observation] = {}
         late: list[Late] = []
-        waiting = {sender: (asyncio.create_task(send_alone(sender)),) for _, sender in alone}
-        for group_key, sender in shared + alone:
-            assess = partial(self._assess, group_key, sender.tick, now=now, leaving=leaving, counted=counted)
-            for pending, members in sender.send_apart(waiting.get(sender, ())).items():
+        alone = {each: (asyncio.create_task(send_alone(each)),) for each in groups if each.is_quarantined}
+        for sender in (*shared, *alone):
+            assess = partial(self._assess, groups[sender], sender.tick, now=now, leaving=leaving, counted=counted)
+            for pending, members in sender.send_apart(alone.get(sender, ())).items():
                 if pending:
                     late.append(self._later(members, pending, partial(assess, members)))
                 else:
@@ -501,10 +511,11 @@ class Collector:
     ) -> dict[str, Observation]:
         """Return the observations of objects whose queries have all ended."""
         group, intervals = self._groups[key], self._intervals[key.server]
-        available = self._endpoints[key.server].available
+        available, clock = self._endpoints[key.server].available, self._clock()
         observations = tick.observations(requests, group.slow, now, intervals.advice, leaving)
         for request in requests:
-            seen, continuity = observations[request.uid], group.members[request.uid].continuity
+            member = group.members[request.uid]
+            seen, continuity, member.queried_at = observations[request.uid], member.continuity, clock
             intervals.review(request, seen)
             # An outage of the whole server is not bridged, so that a fallback starts on time.
             if not available:
@@ -519,25 +530,26 @@ class Collector:
             observations[request.uid] = seen
         return observations
 
-    def _senders(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> dict[str, Sender]:
-        """Return a sender for each quarantined namespace of one group, and under "" one for all other objects."""
+    def _senders(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> list[Sender]:
+        """Return a sender for each part of one group. Each quarantined namespace is a part."""
         query_plan, group = self._plan(key, requests), self._groups[key]
-        quarantined = self._quarantines[key.server].owners
-        members: dict[str, list[SignalRequest]] = {}
+        endpoint, quarantine = self._endpoints[key.server], self._quarantines[key.server]
+        members: dict[Owner, list[SignalRequest]] = {}
         for each in requests:
-            members.setdefault(each.namespace if Owner(each.namespace) in quarantined else "", []).append(each)
-        return {
-            namespace: Sender(
-                self._endpoints[key.server],
-                self._quarantines[key.server],
-                Tick(query_plan, its, group.readings),
-                group.slow,
-                now=now,
-                clock=self._clock,
-                is_quarantined=bool(namespace),
+            members.setdefault(Owner(each.namespace), []).append(each)
+
+        def can_narrow(namespaces: Collection[str]) -> bool:
+            return all(query_plan.dialect.can_narrow(query.promql, namespaces) for query in query_plan.quick)
+
+        def sender(part: Owners, *, is_quarantined: bool) -> Sender:
+            tick = Tick(query_plan, [each for owner in sorted(part) for each in members[owner]], group.readings)
+            return Sender(
+                endpoint, quarantine, tick, group.slow, now=now, clock=self._clock, is_quarantined=is_quarantined
             )
-            for namespace, its in members.items()
-        }
+
+        objects = Counter(each.namespace for each in requests)
+        shared, apart = quarantine.divide(SharedQuery(key, can_narrow), members, objects)
+        return [sender(part, is_quarantined=part in apart) for part in shared + apart]
 
 
 async def _after(pending: Pending, assess: Callable[[], dict[str, Observation]]) -> dict[str, Observation]:

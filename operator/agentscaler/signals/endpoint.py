@@ -88,7 +88,9 @@ class _Limits:
     queued_at: float
     timeout_seconds: float
     """Limit for each query."""
-    last_start: float
+    began: float
+    total_seconds: float
+    """No query starts later than this after `began`."""
 
 
 @dataclass(slots=True)
@@ -123,7 +125,7 @@ class Endpoint:
         self._down: Backoff | None = None
         self._probes = 0
         self._failing: dict[object, Backoff] = {}
-        self._answered_at = float("-inf")
+        self._answered_at = self._failed_at = float("-inf")
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"prometheus-{server.name}")
         self._owned = Lane(f"prometheus-{server.name}-owned", Slots(THREADS, THREADS_OF_OWNER), clock)
         self._of_objects = Lane(f"prometheus-{server.name}-object", Slots(THREADS, THREADS), clock)
@@ -209,7 +211,7 @@ class Endpoint:
             timeout_seconds: The default is the server's timeout.
         """
         now, limit = self._clock(), self.server.timeout_seconds if timeout_seconds is None else timeout_seconds
-        (result,) = await self._aside([(key, call)], _Limits(now, limit, now + limit))
+        (result,) = await self._aside([(key, call)], _Limits(now, limit, now, limit))
         return result
 
     def may_retry(self, key: object) -> bool:
@@ -219,7 +221,7 @@ class Endpoint:
 
     def _limits(self, began: float) -> _Limits:
         timeout = self.server.timeout_seconds
-        return _Limits(self._clock(), timeout, began + PASS_TIMEOUTS * timeout)
+        return _Limits(self._clock(), timeout, began, PASS_TIMEOUTS * timeout)
 
     async def _aside(self, calls: Calls[T], limits: _Limits) -> list[T | QueryError]:
         if self._is_lacking():
@@ -268,23 +270,31 @@ class Endpoint:
 
     def _in_thread(self, call: Call[T], limits: _Limits) -> T:
         began = self._clock()
-        # Without this, a server that has stopped responding would cost one timeout for every few queries.
-        silent_seconds = began - max(limits.queued_at, self._answered_at)
-        is_silent = silent_seconds > limits.timeout_seconds - TOLERANCE_SECONDS
-        if (is_silent and not (isinstance(call, Owned) and call.is_patient)) or began > limits.last_start:
+        if self._is_too_late(call, limits, began):
             raise NotSent(f"no response within {self.server.timeout_seconds:g} s")
         client = self._client()
         client.exact_time = self.capabilities.exact_time
         self.usage.queries += 1
         try:
             result = call(client, limits.timeout_seconds)
-        except QueryError:
+        except QueryError as error:
             self.usage.failures += 1
+            if not is_rejected(error):
+                self._failed_at = self._clock()
             raise
         finally:
             self.usage.seconds += self._clock() - began
         self._answered_at = self._clock()
         return result
+
+    def _is_too_late(self, call: Call[T], limits: _Limits, now: float) -> bool:
+        """Return whether to give up a query. Otherwise a silent server would cost a timeout for every few queries."""
+        # Without a failure, the delay is no evidence against the server. The operator itself may lack CPU time.
+        if self._failed_at < limits.began:
+            return False
+        is_silent = now - max(limits.queued_at, self._answered_at) > limits.timeout_seconds - TOLERANCE_SECONDS
+        is_patient = isinstance(call, Owned) and call.is_patient
+        return (is_silent and not is_patient) or now - limits.began > limits.total_seconds
 
     def _client(self) -> PrometheusClient:
         """Return the client of the current thread."""

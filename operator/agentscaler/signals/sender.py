@@ -79,7 +79,7 @@ class Sender:
         self._now = now
         self._clock = clock
         self._created_at = clock()
-        self._is_quarantined = is_quarantined
+        self.is_quarantined = is_quarantined
         self._objects = Counter(request.namespace for request in tick.requests)
         self._agents = {request.key: request.container for request in tick.requests}
         self._of_rules: list[tuple[frozenset[str], rows.Rows | QueryError]] = []
@@ -227,5 +227,5 @@ class Sender:
                 return rows.parse_slow(response, dialect.server)
             return rows.parse(response, dialect.server, self._agents)
 
-        is_owned = part.is_apart or self._is_quarantined
-        return Owned(namespaces, call, is_patient=self._is_quarantined) if is_owned else call
+        is_owned = part.is_apart or self.is_quarantined
+        return Owned(namespaces, call, is_patient=self.is_quarantined) if is_owned else call

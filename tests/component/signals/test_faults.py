@@ -6,6 +6,10 @@ One test kills and restarts a real Prometheus. A fake server produces the faults
 from __future__ import annotations
 
 import asyncio
+import gzip
+import json
+from itertools import count
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -14,10 +18,11 @@ from aiohttp import web
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS
+from agentscaler.signals.client import prometheus as prometheus_client
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.plan import MAX_QUERIES
 from harness.prometheus import Prometheus
-from tests.support.signals.fake import UID, Clock, Fake, answering, assert_unknown, once, seen_by
+from tests.support.signals.fake import UID, Clock, Fake, answering, assert_unknown, envelope, once, seen_by
 from tests.support.signals.stage import NOW, Stage, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
@@ -107,6 +112,20 @@ async def test_slow_server_times_out(fake: Fake, pieces: int) -> None:
     assert observation.problems[0][1] == (
         "Prometheus server main: no response within 0.5 s. Check the load on the server, or raise its timeoutSeconds."
     )
+
+
+async def test_response_that_has_arrived_is_used_although_the_operator_reads_it_late(
+    fake: Fake, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    hours = count(step=3600)
+    monkeypatch.setattr(prometheus_client, "time", SimpleNamespace(monotonic=lambda: next(hours)))
+    # It is sent in one packet, and read in several chunks.
+    body = gzip.compress(json.dumps(envelope(padding="x" * 3 * prometheus_client.CHUNK_BYTES)).encode())
+
+    async def compressed(_: web.Request) -> web.StreamResponse:
+        return web.Response(body=body, headers={"Content-Encoding": "gzip"})
+
+    assert (await once(fake, compressed)).value(SignalName.IN_FLIGHT) == 5
 
 
 @pytest.mark.parametrize(

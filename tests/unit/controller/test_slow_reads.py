@@ -13,6 +13,8 @@ import pytest
 from kubernetes import client
 
 from agentscaler import slots
+from agentscaler.controller import loop
+from agentscaler.controller.decide import decisions
 from agentscaler.controller.observe import wrong_framework
 from agentscaler.core.model.observation import Health
 from agentscaler.frameworks.registry import PRESETS
@@ -164,6 +166,42 @@ async def test_object_that_sits_out_is_not_written_and_stays_due(monkeypatch: py
     monkeypatch.undo()
     await cluster.tick()
     assert "b/one" in cluster.deployments
+
+
+async def test_object_whose_queries_are_postponed_keeps_its_status_and_stays_due(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    cluster = FakeCluster()
+    complete = cluster.collect
+    for uid in ("a/one", "b/one"):
+        cluster.apply(uid)
+    await cluster.tick(6)
+    cluster.writes.clear()
+    monkeypatch.setattr(cluster, "collect", lambda due, now, *_: complete([x for x in due if x.namespace != "b"], now))
+    await cluster.tick(30)
+    assert (cluster.conditions("b/one")["Ready"]["status"], cluster.writes) == ("True", {})
+    monkeypatch.undo()
+    now = cluster.now
+    await cluster.tick()
+    assert cluster.loop._scheduler.objects["b/one"].state.decided_at == now
+
+
+async def test_restoring_many_objects_does_not_block_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(loop, "MAX_CONCURRENT_RECONCILES", 2)
+    monkeypatch.setattr(slots, "OVERDUE_SECONDS", 600.0)
+    cluster, restore, steps = FakeCluster(), decisions.restore_state, []
+
+    def counted(*given: Any) -> None:
+        steps.append("r")
+        asyncio.get_running_loop().call_soon(steps.append, " ")
+        restore(*given)
+
+    monkeypatch.setattr(decisions, "restore_state", counted)
+    for number in range(10):
+        cluster.apply(f"a/agent-{number}")
+    await cluster.tick()
+    assert steps.count("r") == 10
+    assert max(map(len, "".join(steps).split())) <= 2
 
 
 async def test_object_continues_while_the_history_of_another_is_being_read(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -82,7 +82,8 @@ class Observer:
     ) -> tuple[dict[str, Reading], list[LateRead]]:
         """Read the cluster and Prometheus concurrently. Return readings by uid, and the items that wait for queries.
 
-        An item whose reads of the cluster outlast `patience_seconds` gets no reading in this pass.
+        An item whose reads of the cluster outlast `patience_seconds` gets no reading in this pass. Nor does one
+        whose queries the collector has postponed.
         """
         if not items:
             return {}, []
@@ -105,7 +106,8 @@ class Observer:
         self._complete_requests([item for item in items if item.uid in lives], lives, now)
         left = {item.uid: item for item in items}
         reads = [LateRead([left.pop(request.uid) for request in each.requests], lives, each) for each in late]
-        complete = (uid for uid in left if uid in lives)
+        postponed = {uid for uid, item in left.items() if item.tracked.request is not None} - observations.keys()
+        complete = (uid for uid in left if uid in lives and uid not in postponed)
         return {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in complete}, reads
 
     async def read_late(self, late: LateRead, now: float) -> dict[str, Reading]:

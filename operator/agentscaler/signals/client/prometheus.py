@@ -34,6 +34,8 @@ from agentscaler.signals.client.servers import Server
 
 CHUNK_BYTES: Final = 256 * 1024
 CONNECT_SECONDS: Final = 3.0
+OVERDUE_READ_SECONDS: Final = 0.01
+"""The longest wait for more data after the deadline of a query."""
 MESSAGE_CHARACTERS: Final = 300
 LATE: Final = {"nocache": "1", "latency_offset": "1ms"}
 """Makes VictoriaMetrics use the newest samples and the requested evaluation time. Other servers ignore it."""
@@ -194,9 +196,18 @@ def _read(response: requests.Response, limit_bytes: int, deadline: float) -> byt
         if size > limit_bytes:
             raise TooLarge(f"the response exceeds {limit_bytes} bytes; raise maxResponseBytes or watch fewer objects")
         if time.monotonic() > deadline:  # A slow trickle of bytes never triggers the socket's timeout.
-            raise requests.ReadTimeout
+            _stop_waiting(response)
         chunks.append(chunk)
     return b"".join(chunks)
+
+
+def _stop_waiting(response: requests.Response) -> None:
+    """Read only what has already arrived. An operator that lacks CPU time is late although the server was not."""
+    if (connection := response.raw.connection) is None:  # The response is complete.
+        return
+    if connection.sock is None:  # It ends with this response, and no longer exposes its socket.
+        raise requests.ReadTimeout
+    connection.sock.settimeout(OVERDUE_READ_SECONDS)
 
 
 def _check_status(response: requests.Response, body: bytes) -> None:
