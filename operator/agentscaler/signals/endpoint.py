@@ -106,7 +106,7 @@ class Usage:
 class Endpoint:
     """Sends queries to one server.
 
-    While the whole server is failing, only a probe is sent after each pause. If it succeeds, the queries of the pass
+    While the whole server is failing, only one query is sent after each pause. If it succeeds, those of the pass
     follow at once. A query that fails on its own has its own backoff.
 
     Args:
@@ -123,7 +123,6 @@ class Endpoint:
         self.usage = Usage()
         self._clock = clock
         self._down: Backoff | None = None
-        self._probes = 0
         self._failing: dict[object, Backoff] = {}
         self._answered_at = self._failed_at = float("-inf")
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix=f"prometheus-{server.name}")
@@ -178,7 +177,8 @@ class Endpoint:
         if (down := self._down) is not None:
             if self._clock() < down.until:
                 return [down.error] * len(calls)
-            if failure := await self._probe(probe):
+            # A proxy that checks permissions by namespace may refuse the probe, so it is sent only where it matters.
+            if failure := await self._probe(probe if down.error.of_size else calls[0][1]):
                 down.failed_again(failure, self._clock())
                 return [failure] * len(calls)
             self._recovered()

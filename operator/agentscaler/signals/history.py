@@ -76,7 +76,9 @@ class Past(History):
             # A single namespace goes on after a failure. Range queries cost more, so theirs is no cause for quarantine.
             may_divide = len(namespaces) > 1 and can_narrow([min(namespaces)])
             for query in (each for each in self.queries if each.scope in scopes):  # The responses are large.
-                limit = min(endpoint.server.timeout_seconds, seconds_left() / 2) if may_divide else seconds_left()
+                if (left := seconds_left()) <= 0:
+                    break
+                limit = min(endpoint.server.timeout_seconds, left / 2) if may_divide else left
                 call = Owned(namespaces, self.call(query, namespaces))
                 response = await endpoint.ask((query.promql, namespaces), call, limit)
                 if not isinstance(response, QueryError):

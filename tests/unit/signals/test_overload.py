@@ -66,6 +66,19 @@ async def test_objects_take_turns_if_a_pass_has_no_time_for_all(rig: Rig, monkey
     assert Counter(uid for each in passes for uid in each) == dict.fromkeys(names, 2)
 
 
+async def test_history_sends_no_query_after_its_time_has_run_out(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    limits: list[float] = []
+
+    def query(_client: PrometheusClient, *given: float) -> QueryResponse:
+        limits.append(given[-1])
+        rig.now += 3600
+        return QueryResponse([])
+
+    monkeypatch.setattr(PrometheusClient, "range", query)
+    assert await rig.collector.history([request("a")], rig.now) == {"a": ()}
+    assert limits == [20]
+
+
 async def test_a_namespace_with_many_batches_does_not_take_the_turn_of_another(rig: Rig) -> None:
     many = [
         replace(request("many"), uid=str(number), workload=f"w{number}", pods=f"w{number}-0")

@@ -152,6 +152,21 @@ async def test_an_outage_makes_no_namespace_heavy(rig: Rig) -> None:
     assert not rig.late
 
 
+async def test_a_server_that_refuses_unknown_namespaces_recovers_from_an_outage(
+    rig: Rig, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def instant(_client: PrometheusClient, promql: str, *_: float) -> QueryResponse:
+        if "n00" not in promql:
+            raise Refused("forbidden", 403)
+        return QueryResponse([])
+
+    rig.failing = ""
+    await rig.blind(["n00"])
+    monkeypatch.setattr(PrometheusClient, "instant", instant)
+    await rig.blind(["n00"])
+    assert not await rig.blind(["n00"])
+
+
 async def test_a_heavy_namespace_sends_further_queries_after_a_timeout(rig: Rig) -> None:
     await rig.blind([HEAVY])
     assert not await rig.blind(["other"])
