@@ -24,7 +24,8 @@ async def send_in_turns(senders: Iterable[Sender], is_over: Callable[[], bool]) 
         is_over: Returns whether it is too late to start another.
     """
     turns: Counter[str] = Counter()
-    slots, done = asyncio.Semaphore(CONCURRENT_SENDERS), []
+    slots = asyncio.Semaphore(CONCURRENT_SENDERS)
+    done: list[Sender] = []
 
     def turn(sender: Sender) -> int:
         namespace = sender.tick.requests[0].namespace
