@@ -1,7 +1,7 @@
 """How many cases the randomized and the exhaustive tests try.
 
 `make test` tries a quarter, and `make test FULL=1` tries all. `make search EFFORT=20` draws
-twenty times as many examples, and new ones.
+twenty times as many examples, and new ones. `SEED=n` adds n to every seed.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ T = TypeVar("T")
 
 FULL = bool(os.environ.get("FULL"))
 EFFORT = float(os.environ.get("EFFORT") or (1 if FULL else 1 / 4))
+SEED = int(os.environ.get("SEED") or 0)
 
 
 def scaled(count: int) -> int:
@@ -26,13 +27,14 @@ def scaled(count: int) -> int:
 
 
 def seeds(count: int) -> range:
-    """Return the seeds to try. They start at zero, so that none is chosen for its result."""
-    return range(scaled(count))
+    """Return the seeds to try. They start at `SEED`, so that none is chosen for its result."""
+    return range(SEED, SEED + scaled(count))
 
 
 def seed_cases(count: int) -> list[object]:
     """Return `seeds` as test parameters. Their file needs no marker `varies`, so CI runs each seed once."""
-    return [pytest.param(each, marks=[pytest.mark.full] * (FULL and each >= count / 4)) for each in seeds(count)]
+    first_full = SEED + count / 4
+    return [pytest.param(each, marks=[pytest.mark.full] * (FULL and each >= first_full)) for each in seeds(count)]
 
 
 def examples(count: int) -> settings:

@@ -29,6 +29,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.sizing.replacement import pod_memory_lookback
 from agentscaler_runtime.cohorts import MAX_WAIT_SHARE
+from tests.support.effort import SEED
 
 MIB, EPOCH, HOUR = 2**20, 1_800_000_000.0, 3600.0
 BUCKETS = (0.05, 0.1, 0.2, 0.35, 0.6, 1, 1.75, 3, 5, 10, 17.5, 30, 60, 120, 300, 600)
@@ -141,7 +142,7 @@ class Service:
         rate: Callable[[float], float] = lambda _: 0.0,
         clients: int = 0,
         pods: int = 2,
-        seed: int = 0,
+        seed: int = SEED,
         step: float = 0.5,
         scrape: float = 15.0,
         memory_lag: float = 0.0,

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from typing import Any
 
 from tests.support.core.closed_loop import Agent, Replica, Service
+from tests.support.effort import SEED
 
 LIMIT_MIB, BASE_MIB = 1024.0, 200.0
 LEAK_MIB_PER_SECOND = 0.02 * LIMIT_MIB / 60
@@ -21,7 +22,7 @@ def aging(
     memory: Callable[[float], float],
     spec: dict[str, Any] = REPLACING,
     *,
-    seed: int = 0,
+    seed: int = SEED,
     rate: Callable[[float], float] = lambda _: 1.0,
     pods: int = 2,
     per_run: float = 8.0,

@@ -11,7 +11,7 @@ from agentscaler.core.model.state import Backlog
 from agentscaler.stored import stored_memory
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service
-from tests.support.effort import seed_cases
+from tests.support.effort import SEED, seed_cases
 
 pytestmark = pytest.mark.slow
 
@@ -20,7 +20,7 @@ every_seed = pytest.mark.parametrize("seed", seed_cases(3))
 both_queues = pytest.mark.parametrize("shares", [False, True], ids=["own queues", "shared queue"])
 
 
-def warmed_up(agent, rate, seed=0, *, shares=False, bursts=(), **tuning):
+def warmed_up(agent, rate, seed=SEED, *, shares=False, bursts=(), **tuning):
     """Return a service after ten minutes at `rate`. A burst is its start, its seconds and its rate."""
 
     def load(at):
@@ -30,13 +30,13 @@ def warmed_up(agent, rate, seed=0, *, shares=False, bursts=(), **tuning):
     return Service(agent, spec, rate=load, seed=seed, step=1.0).run(START)
 
 
-def thrashing(seed=0, *, shares=False, starts=(START,), **tuning):
+def thrashing(seed=SEED, *, shares=False, starts=(START,), **tuning):
     """Return a service that uses 70 % of a model server, and 150 % for two minutes."""
     agent = Agent(seconds=20, shared=40, shared_loss=0.5, timeout=300)
     return warmed_up(agent, 1.4, seed, shares=shares, bursts=[(at, 120, 3) for at in starts], **tuning)
 
 
-def slow_database(seed=0, *, shares=False, timeout=60, **tuning):
+def slow_database(seed=SEED, *, shares=False, timeout=60, **tuning):
     """Return a service whose database has just begun to serve half of its runs."""
     service = warmed_up(Agent(timeout=timeout), 6, seed, shares=shares, **tuning)
     service.agent.shared = 15

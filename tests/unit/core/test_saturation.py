@@ -11,7 +11,7 @@ from agentscaler.core.model.state import Capacity
 from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import Agent, Service, least_loaded
 from tests.support.core.worlds import condition
-from tests.support.effort import seed_cases
+from tests.support.effort import SEED, seed_cases
 
 pytestmark = pytest.mark.slow
 
@@ -96,7 +96,7 @@ def test_replicas_are_sized_for_the_ceiling_when_workers_are_not_tuned():
 
 def test_few_and_uneven_runs_do_not_hide_a_ceiling():
     agent = Agent(pool=1, seconds=20, sigma=1.0, timeout=180)
-    services = [steady(agent, 0.12, pods=8, seed=seed, step=2.5).run(3600) for seed in range(5)]
+    services = [steady(agent, 0.12, pods=8, seed=seed, step=2.5).run(3600) for seed in range(SEED, SEED + 5)]
     assert [service.last.preferred_runs for service in services] == [1] * 5
     assert fmean(service.figures().failed_percent for service in services) < 2
 
@@ -111,7 +111,7 @@ def test_a_ceiling_that_appears_below_the_proven_concurrency_is_found(seed):
 
 
 def test_timeouts_under_a_new_ceiling_are_not_taken_for_a_shared_bottleneck():
-    service = steady(Agent(timeout=60), 4, seed=2).run(600)
+    service = steady(Agent(timeout=60), 4, seed=SEED + 2).run(600)
     service.agent.pool = 4
     assert not found_bottleneck(service.run(400))
 
@@ -210,7 +210,7 @@ def test_the_first_scrape_of_a_jump_in_arrivals_adds_pods_although_workers_are_i
 
 
 def test_a_steady_load_rarely_looks_like_a_jump():
-    services = [steady(Agent(seconds=19), 2, seed=seed, step=2.5).run(1500) for seed in range(3)]
+    services = [steady(Agent(seconds=19), 2, seed=seed, step=2.5).run(1500) for seed in range(SEED, SEED + 3)]
     assert fmean(each.work.jumped for service in services for at, each in service.decisions if at > 120) < 0.02
 
 
