@@ -60,7 +60,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             (_ALTERNATING, scenario("long-batches")),
         ),
         Ablation("limiting old evidence", {"estimators.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
-        Ablation("the cap for a shared bottleneck", {"estimators.bottleneck.DOUBLE": NEVER}, (_DEPENDENCY,)),
+        Ablation("the cap for a shared bottleneck", {"estimators.bottleneck.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)),
         Ablation(
             "steering by the latency objective", {"estimators.latency.is_missed": Returns(False)}, (x.TIGHT_LATENCY,)
         ),

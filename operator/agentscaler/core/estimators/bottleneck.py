@@ -3,11 +3,18 @@
 The rule: while a backlog lasts, added pods have to complete more runs before more are added. If they do not, and the
 concurrency costs throughput, it is limited to the runs that make progress, and the gates queue the rest. By Little's
 law, those are the runs that end per second times their usual duration. The limit therefore rises as the bottleneck
-eases. It is a trial too: a provider that is merely slow looks the same until throughput falls with the concurrency.
+eases. It has to prove itself too: a provider that is merely slow looks the same until throughput falls with the
+concurrency.
+
+    MEASURING -> ADDING_PODS <-> SHARED
+    each of these -> LIMITING -> RESTORING -> ADDING_PODS
+
+The backlog ends when runs are no longer slow and nothing hurts. Only a limit has to be lifted first.
 """
 
 from __future__ import annotations
 
+from enum import Enum, auto
 from math import ceil, sqrt
 from statistics import fmean
 
@@ -19,23 +26,79 @@ from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.state import Backlog, Work
 from agentscaler.core.model.values import replace
 
+BACKLOG_LOAD = 2.0
+"""A backlog begins at this multiple of the load that the arrivals usually cause."""
 FAILING_SHARE = 0.05
 """Runs time out if this share of them fails in addition to the usual errors."""
-DOUBLE, GROWTH, MARGIN = 2.0, 1.5, 1.25
-"""A backlog begins at the first multiple of the load that the arrivals usually cause, and pods may grow by that factor
-before they have to complete more runs. Growth by the second factor has to change the successful runs per second by the
-third. The third is also the headroom of the limit."""
+HOPELESS_SHARE = 1 / 3
+"""If this share fails in addition, a limit risks little."""
+POD_STEP = 2.0
+"""Pods may grow by this factor before they have to complete more runs."""
+TELLING_GROWTH = 1.5
+"""Pods or concurrent runs have to grow by this factor before their effect on the throughput is judged."""
+THROUGHPUT_CHANGE = 1.25
+"""The successful runs per second have changed if they differ by this factor."""
+BURST_ARRIVALS = 1.5
+"""Arrivals at this multiple of their 10-minute rate are a burst."""
+HEADROOM = 1.25
+"""The limit, the workers and the queues have room for this multiple of their runs."""
 MAX_SLOWDOWN = 10.0
 """A provider that slows down gradually looks like a bottleneck. Until runs time out, pods are therefore added for runs
 that take up to this multiple of their usual time."""
-TRIAL_SLOWDOWN = 3.0
-"""If runs take this multiple of their usual time, pods are tried before the workers fill, up to this multiple of the
-pods that the runs would otherwise get."""
-HOLD_SECONDS, DOUBT_SECONDS = 300.0, 600.0
-"""Time until the operator adds pods again after they did not help, and for which it keeps a limit that is not seen to
-help."""
+PILE_UP_SLOWDOWN = 3.0
+"""If runs take this multiple of their usual time, pods are added before the workers fill."""
+PILE_UP_PODS = 3.0
+"""Those pods are at most this multiple of the pods that the runs would otherwise get."""
+MAX_COLLAPSE = 4.0
+"""A throughput that has fallen by more than this factor suggests longer runs, and not an overloaded server."""
+MAX_QUEUED_SHARE = 0.5
+"""With more queued runs per running one, long runs may only keep short ones from starting."""
+APPLIED_RUNS = 1.5
+"""A limit has taken effect once the runs stay below this multiple of it."""
+HARMFUL_FALL = 2.0
+"""A limit is undone if the concurrency and the throughput both fall by this factor."""
+LIMITED_SLOWDOWN = 2.0
+"""It is also undone if runs still take this multiple of their usual time after it has taken effect."""
+OVERLOADED_POD = 2.0
+"""A pod with this multiple of its ceiling wastes its work on runs that time out."""
+SHRUNK_CAPACITY = 0.5
+"""A ceiling below this share of the proven concurrency means that pods have lost capacity."""
+LOPSIDED_POD = 2.0
+"""A pod with this multiple of the mean runs holds the backlog."""
+RETRY_SECONDS = 300.0
+"""Time until the operator adds pods again after they did not help."""
+SLOW_EFFECT_SECONDS = 300.0
+"""Time that added pods get to show their effect while runs time out."""
+DOUBT_SECONDS = 600.0
+"""Time for which a limit stays although it is not seen to help."""
 QUEUE_PER_POD = 100
 """The default size of a gate's queue."""
+
+
+class Phase(Enum):
+    """What the operator does about a backlog. It is derived from the stored fields."""
+
+    MEASURING = auto()
+    """The rates still include the time before the backlog, so there is no throughput to compare with."""
+    ADDING_PODS = auto()
+    """Pods may grow by one step, and then have to complete more runs."""
+    SHARED = auto()
+    """The added pods completed no more runs, so they are removed until the next attempt."""
+    LIMITING = auto()
+    """The concurrency of all pods together is limited."""
+    RESTORING = auto()
+    """The limit has ended in this pass, and the earlier workers return."""
+
+
+def phase(backlog: Backlog) -> Phase:
+    """Return the phase of a backlog."""
+    if backlog.limit > 0:
+        return Phase.LIMITING
+    if backlog.workers:
+        return Phase.RESTORING
+    if backlog.pods <= 0:
+        return Phase.MEASURING
+    return Phase.SHARED if backlog.is_shared else Phase.ADDING_PODS
 
 
 def learn_backlog(ctx: DecisionContext) -> Backlog | None:
@@ -43,15 +106,13 @@ def learn_backlog(ctx: DecisionContext) -> Backlog | None:
     old, work = ctx.state.backlog, ctx.work
     is_void = provider.is_failing(ctx) or ctx.current.replicas != ctx.live.replicas or _overloads_pods(ctx)
     is_void = is_void or (old is not None and ctx.now < old.at)
-    if old is not None and old.limit > 0:
-        return _lifted(ctx, old) if is_void else _follow(ctx, old)
+    if old is not None and phase(old) is Phase.LIMITING:
+        return _lifted(ctx, old) if is_void else _while_limiting(ctx, old)
     if work is None or is_void:
         return None
     if old is None:
-        errors = ctx.state.ended.failed / max(ctx.state.ended.runs, 1.0)
-        begun = Backlog(ctx.now, work.load, errors, usual_seconds=_usual(ctx), usual_pods=ctx.state.work[0].pods)
-        return begun if _is_slow(ctx, work) and _hurts(ctx, work, begun) else None
-    return _compare(ctx, work, replace(old, workers=0)) if _hurts(ctx, work, old) or _is_slow(ctx, work) else None
+        return _begun(ctx, work)
+    return _advanced(ctx, work, replace(old, workers=0)) if _hurts(ctx, work, old) or _is_slow(ctx, work) else None
 
 
 def is_shared(ctx: DecisionContext) -> bool:
@@ -64,27 +125,24 @@ def replica_cap(ctx: DecisionContext) -> int | None:
     backlog, work = ctx.state.backlog, ctx.work
     if backlog is None or work is None:
         return None
-    workers, doubled = max(backlog.workers or ctx.applied_workers, 1), ceil(DOUBLE * backlog.pods)
-    if backlog.limit > 0:
-        # Pods also provide the queue. One that clients do not outlast wastes the workers on runs that time out.
-        outlasted = backlog.usual_goodput * backlog.patience_seconds or doubled * QUEUE_PER_POD
-        for_queue = min(ceil(MARGIN * work.load / QUEUE_PER_POD), int(outlasted / QUEUE_PER_POD))
-        for_runs = backlog.limit / min(trusted_runs(ctx), workers)
-        kept = min(ctx.current.replicas, ceil(MARGIN * for_runs))  # so that the noise of the limit moves no pods
-        return max(ceil(for_runs), kept, for_queue) if backlog.is_shared else None
-    if backlog.workers and backlog.usual_seconds:
+    workers, current = max(backlog.workers or ctx.applied_workers, 1), phase(backlog)
+    if current is Phase.LIMITING:
+        return _replicas_for_limit(ctx, work, backlog, workers) if backlog.is_shared else None
+    if current is Phase.RESTORING and backlog.usual_seconds:
         return ctx.current.replicas  # the pods still report the workers of a limit that has just become needless
     # A provider that is merely slow needs the pods that admit all runs.
-    usual_runs, each = _arrivals(ctx, work) * backlog.usual_seconds, min(workers, _own_ceiling(ctx) or workers) / MARGIN
-    if backlog.pods <= 0:
-        for_arrivals = DOUBLE * max(usual_runs / trusted_runs(ctx), backlog.usual_pods)
+    usual_runs = _arrivals(ctx, work) * backlog.usual_seconds
+    each = min(workers, _own_ceiling(ctx) or workers) / HEADROOM
+    if current is Phase.MEASURING:
+        for_arrivals = POD_STEP * max(usual_runs / trusted_runs(ctx), backlog.usual_pods)
         return max(ceil(max(for_arrivals, work.ahead / each, work.load / each)), ctx.current.replicas)
-    admitting = min(min(work.load, MAX_SLOWDOWN * usual_runs) / each, DOUBLE * doubled)
-    tried = ceil(backlog.pods) if backlog.is_shared else max(doubled, ctx.current.replicas)
+    stepped = ceil(POD_STEP * backlog.pods)
+    admitting = min(min(work.load, MAX_SLOWDOWN * usual_runs) / each, POD_STEP * stepped)
+    tried = ceil(backlog.pods) if current is Phase.SHARED else max(stepped, ctx.current.replicas)
     return tried if _is_failing(ctx, backlog) else max(tried, ceil(admitting))
 
 
-def trial_replicas(ctx: DecisionContext) -> int:
+def pile_up_replicas(ctx: DecisionContext) -> int:
     """Return the replicas to try while runs pile up inside the agent, or 0.
 
     An agent can lose capacity without a new image. Its runs would time out before they filled all workers, and pods
@@ -94,11 +152,11 @@ def trial_replicas(ctx: DecisionContext) -> int:
     if backlog is None or work is None or backlog.is_shared or backlog.workers or _own_ceiling(ctx) or not work.certain:
         return 0
     usual_runs = _arrivals(ctx, work) * backlog.usual_seconds
-    if not 0 < TRIAL_SLOWDOWN * usual_runs < work.running or work.load < ctx.state.work[0].load:
+    if not 0 < PILE_UP_SLOWDOWN * usual_runs < work.running or work.load < ctx.state.work[0].load:
         return 0
     # Whatever its capacity, a pod completes one run at a time. If pods complete fewer, runs hang for another reason.
     working = min(backlog.pods, backlog.goodput * backlog.usual_seconds)
-    return ceil(min(DOUBLE * max(working, backlog.usual_pods), TRIAL_SLOWDOWN * work.running / trusted_runs(ctx)))
+    return ceil(min(POD_STEP * max(working, backlog.usual_pods), PILE_UP_PODS * work.running / trusted_runs(ctx)))
 
 
 def worker_share(ctx: DecisionContext) -> int | None:
@@ -106,77 +164,79 @@ def worker_share(ctx: DecisionContext) -> int | None:
     backlog, work = ctx.state.backlog, ctx.work
     if backlog is None or backlog.workers <= 0:
         return None
-    if backlog.limit <= 0:
+    if phase(backlog) is Phase.RESTORING:
         return backlog.workers
     # Terminating pods count, because they still start the runs in their queues.
     return ctx.current.workers if work is None else min(ceil(backlog.limit / max(work.pods, 1.0)), backlog.workers)
 
 
-def _compare(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
-    """Return the backlog after comparing its throughput with the last measurement."""
-    window, age, goodput = ctx.observation.rate_seconds, ctx.now - old.at, _goodput(ctx, old)
-    pods = min(fmean(each.pods for each in ctx.state.work), ctx.target.replicas)  # terminating pods report too
-    before = ctx.amount(SignalName.REQUEST_RATE_600)
-    # A burst or a relapse, unlike a slower dependency, can be compared with the time before it.
-    is_overload = ctx.state.ended.usual_seconds is not None or _is_below(ctx, GROWTH * before, _arrivals(ctx, work))
-    if old.pods <= 0 and not old.usual_goodput and is_overload:
-        old = replace(old, usual_goodput=before * (1.0 - old.usual_errors))
-    measured = replace(old, at=ctx.now, pods=pods, running=_mean_running(ctx), goodput=goodput, is_shared=False)
-    may_limit = _may_limit(ctx, old) and _is_certain(ctx) and not _is_lopsided(work)
-    if may_limit and _has_collapsed(ctx, work, old):
+def _replicas_for_limit(ctx: DecisionContext, work: Work, backlog: Backlog, workers: int) -> int:
+    """Return the replicas that hold the runs within the limit, and queue the others."""
+    # A queue that clients do not outlast wastes the workers on runs that time out.
+    outlasted = backlog.usual_goodput * backlog.patience_seconds or ceil(POD_STEP * backlog.pods) * QUEUE_PER_POD
+    for_queue = min(ceil(HEADROOM * work.load / QUEUE_PER_POD), int(outlasted / QUEUE_PER_POD))
+    for_runs = backlog.limit / min(trusted_runs(ctx), workers)
+    kept = min(ctx.current.replicas, ceil(HEADROOM * for_runs))  # so that the noise of the limit moves no pods
+    return max(ceil(for_runs), kept, for_queue)
+
+
+def _begun(ctx: DecisionContext, work: Work) -> Backlog | None:
+    """Return a new backlog if runs are slow and that hurts."""
+    errors = ctx.state.ended.failed / max(ctx.state.ended.runs, 1.0)
+    begun = Backlog(ctx.now, work.load, errors, usual_seconds=_usual(ctx), usual_pods=ctx.state.work[0].pods)
+    return begun if _is_slow(ctx, work) and _hurts(ctx, work, begun) else None
+
+
+def _advanced(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
+    """Return a backlog without a limit after one more pass."""
+    current = phase(old)
+    if current is Phase.MEASURING:
+        old = _with_usual_goodput(ctx, work, old)
+    measured = _measured(ctx, old)
+    if _may_start_limit(ctx, work, old) and _has_collapsed(ctx, work, old):
         return _limited(ctx, work, replace(measured, is_shared=True), old.usual_goodput)
-    if min(old.pods, old.running) <= 0:  # the rates still include the time before the backlog
-        return measured if age >= window else old
-    if goodput > max(MARGIN, sqrt(min(measured.running / old.running, pods / old.pods))) * old.goodput:
-        return measured
-    limited = _limited(ctx, work, replace(measured, is_shared=old.is_shared), old.goodput)
-    should_limit = may_limit and _wastes_runs(ctx, old)
-    if old.is_shared:
-        falls = not _is_failing(ctx, old) and _is_below(ctx, MARGIN * goodput, old.goodput)
-        return limited if should_limit else measured if falls or age >= HOLD_SECONDS else old
+    if current is Phase.MEASURING or old.running <= 0:  # earlier versions stored no runs
+        return _while_measuring(ctx, old, measured)
+    growth = min(measured.running / old.running, measured.pods / old.pods)
+    if measured.goodput > max(THROUGHPUT_CHANGE, sqrt(growth)) * old.goodput:
+        return measured  # more runs complete, so pods may grow by another step
+    if current is Phase.SHARED:
+        return _while_shared(ctx, work, old, measured)
+    return _while_adding_pods(ctx, work, old, measured)
+
+
+def _while_measuring(ctx: DecisionContext, old: Backlog, measured: Backlog) -> Backlog:
+    """Take the first measurement once the rates cover only the backlog."""
+    return measured if ctx.now - old.at >= ctx.observation.rate_seconds else old
+
+
+def _while_adding_pods(ctx: DecisionContext, work: Work, old: Backlog, measured: Backlog) -> Backlog:
+    """Conclude that the bottleneck is shared once the added pods have had their time. At the maximum, try a limit."""
     if _is_lopsided(work):
         return measured
-    has_grown, replicas = work.pods >= GROWTH * old.pods, ctx.policy.replicas
+    has_grown, replicas = work.pods >= TELLING_GROWTH * old.pods, ctx.policy.replicas
     if not has_grown and work.pods < replicas.max and replicas.mode is Mode.AUTO:
         return replace(old, at=ctx.now)  # the added pods are not serving yet
     # Pods that help show it only slowly while runs time out, so a small gain gets more time.
-    gains = goodput > old.goodput and _is_failing(ctx, old)
-    wait = HOLD_SECONDS if gains else window + ctx.amount(SignalName.SERVICE_TIME)
-    if age < wait or not _is_certain(ctx) or not _hurts(ctx, work, old):
+    gains = measured.goodput > old.goodput and _is_failing(ctx, old)
+    wait = SLOW_EFFECT_SECONDS if gains else ctx.observation.rate_seconds + ctx.amount(SignalName.SERVICE_TIME)
+    if ctx.now - old.at < wait or not _is_certain(ctx) or not _hurts(ctx, work, old):
         return old
     if has_grown:
         return measured if _may_have_shrunk(ctx) else replace(old, at=ctx.now, is_shared=True)
-    return limited if should_limit and _own_ceiling(ctx) is None else old
+    should_limit = _wastes_runs(ctx, work, old) and _own_ceiling(ctx) is None
+    return _limited(ctx, work, measured, old.goodput) if should_limit else old
 
 
-def _has_collapsed(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
-    """Return whether a burst has lowered the throughput, although no pod gets more arrivals than before it."""
-    before, pods, goodput = backlog.usual_goodput, min(each.pods for each in ctx.state.work), _goodput(ctx, backlog)
-    return (
-        _is_below(ctx, MARGIN * goodput, before)
-        # After a change to longer runs, hardly any run ends for a while, and then ever more do.
-        and before / DOUBLE**2 < goodput <= MARGIN * backlog.goodput
-        and ctx.now - backlog.at >= ctx.observation.rate_seconds / 2
-        and pods >= backlog.usual_pods * max(_arrivals(ctx, work) / before, GROWTH)
-        and work.queued < work.running / DOUBLE  # otherwise long runs may only keep short ones from starting
-    )
+def _while_shared(ctx: DecisionContext, work: Work, old: Backlog, measured: Backlog) -> Backlog:
+    """Limit the concurrency if it wastes runs. Try pods again after a while, or if removing them cost throughput."""
+    if _wastes_runs(ctx, work, old):
+        return _limited(ctx, work, replace(measured, is_shared=True), old.goodput)
+    falls = not _is_failing(ctx, old) and _is_clearly_less(ctx, measured.goodput, old.goodput)
+    return measured if falls or ctx.now - old.at >= RETRY_SECONDS else old
 
 
-def _wastes_runs(ctx: DecisionContext, backlog: Backlog) -> bool:
-    """Return whether timeouts have cost throughput as concurrency grew, or are so many that a trial risks little."""
-    has_grown = _mean_running(ctx) >= GROWTH * backlog.running
-    if has_grown and _is_below(ctx, MARGIN * _goodput(ctx, backlog), backlog.goodput):
-        return _is_failing(ctx, backlog)
-    added_errors = ctx.amount(SignalName.ERROR_RATIO) - backlog.usual_errors
-    return ctx.now - backlog.at >= HOLD_SECONDS and added_errors > 1.0 - 1.0 / GROWTH
-
-
-def _limited(ctx: DecisionContext, work: Work, backlog: Backlog, goodput: float) -> Backlog:
-    limit, patience = max(MARGIN * goodput * backlog.usual_seconds, 1.0), _patience(ctx, work, backlog)
-    return replace(backlog, limit=limit, workers=ctx.applied_workers, usual_goodput=goodput, patience_seconds=patience)
-
-
-def _follow(ctx: DecisionContext, old: Backlog) -> Backlog:
+def _while_limiting(ctx: DecisionContext, old: Backlog) -> Backlog:
     """Return the backlog with a limit that follows the throughput, or without one if it is needless or harmful."""
     work, ending, goodput = ctx.work, ctx.amount(SignalName.REQUEST_RATE_60), _goodput(ctx, old)
     undone = replace(_lifted(ctx, old), usual_seconds=0.0)
@@ -186,18 +246,62 @@ def _follow(ctx: DecisionContext, old: Backlog) -> Backlog:
         return old
     if max(fmean(each.load for each in ctx.state.work), work.load) <= old.limit or not _may_limit(ctx, old):
         return _lifted(ctx, old)
-    falls = DOUBLE * work.running < old.running and _is_below(ctx, DOUBLE * goodput, old.goodput)
-    has_applied = max(each.running for each in ctx.state.work) < GROWTH * old.limit
-    if falls or (has_applied and _is_below(ctx, DOUBLE * ending, _mean_running(ctx) / old.usual_seconds)):
+    falls = HARMFUL_FALL * work.running < old.running and _is_below(ctx, HARMFUL_FALL * goodput, old.goodput)
+    has_applied = max(each.running for each in ctx.state.work) < APPLIED_RUNS * old.limit
+    if falls or (has_applied and _is_below(ctx, LIMITED_SLOWDOWN * ending, _mean_running(ctx) / old.usual_seconds)):
         return undone
-    helps = not _is_failing(ctx, old) or _is_below(ctx, MARGIN * old.goodput, goodput)
+    helps = not _is_failing(ctx, old) or _is_clearly_less(ctx, old.goodput, goodput)
     return replace(
         old,
         at=ctx.now if helps else old.at,
         # Failed runs count too. Otherwise runs that time out after a long queue would lower the limit again and again.
-        limit=max(MARGIN * max(ending, old.usual_goodput) * old.usual_seconds, 1.0),
+        limit=max(HEADROOM * max(ending, old.usual_goodput) * old.usual_seconds, 1.0),
         patience_seconds=old.patience_seconds or _patience(ctx, work, old),
     )
+
+
+def _with_usual_goodput(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
+    """Note the throughput before a burst or a relapse. A slower dependency cannot be compared with that time."""
+    before = ctx.amount(SignalName.REQUEST_RATE_600)
+    is_burst = _is_below(ctx, BURST_ARRIVALS * before, _arrivals(ctx, work))
+    if old.usual_goodput or not (is_burst or ctx.state.ended.usual_seconds is not None):
+        return old
+    return replace(old, usual_goodput=before * (1.0 - old.usual_errors))
+
+
+def _measured(ctx: DecisionContext, old: Backlog) -> Backlog:
+    """Return the backlog with the present pods, runs and throughput as those to compare with."""
+    pods = min(fmean(each.pods for each in ctx.state.work), ctx.target.replicas)  # terminating pods report too
+    return replace(old, at=ctx.now, pods=pods, running=_mean_running(ctx), goodput=_goodput(ctx, old), is_shared=False)
+
+
+def _has_collapsed(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
+    """Return whether a burst has lowered the throughput, although no pod gets more arrivals than before it."""
+    before, pods, goodput = backlog.usual_goodput, min(each.pods for each in ctx.state.work), _goodput(ctx, backlog)
+    return (
+        _is_clearly_less(ctx, goodput, before)
+        # After a change to longer runs, hardly any run ends for a while, and then ever more do.
+        and before / MAX_COLLAPSE < goodput <= THROUGHPUT_CHANGE * backlog.goodput
+        and ctx.now - backlog.at >= ctx.observation.rate_seconds / 2
+        and pods >= backlog.usual_pods * max(_arrivals(ctx, work) / before, TELLING_GROWTH)
+        and work.queued < MAX_QUEUED_SHARE * work.running
+    )
+
+
+def _wastes_runs(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
+    """Return whether a limit may start because timeouts cost throughput as concurrency grew, or are very many."""
+    if not _may_start_limit(ctx, work, backlog):
+        return False
+    has_grown = _mean_running(ctx) >= TELLING_GROWTH * backlog.running
+    if has_grown and _is_clearly_less(ctx, _goodput(ctx, backlog), backlog.goodput):
+        return _is_failing(ctx, backlog)
+    added_errors = ctx.amount(SignalName.ERROR_RATIO) - backlog.usual_errors
+    return ctx.now - backlog.at >= SLOW_EFFECT_SECONDS and added_errors > HOPELESS_SHARE
+
+
+def _limited(ctx: DecisionContext, work: Work, backlog: Backlog, goodput: float) -> Backlog:
+    limit, patience = max(HEADROOM * goodput * backlog.usual_seconds, 1.0), _patience(ctx, work, backlog)
+    return replace(backlog, limit=limit, workers=ctx.applied_workers, usual_goodput=goodput, patience_seconds=patience)
 
 
 def _lifted(ctx: DecisionContext, old: Backlog) -> Backlog:
@@ -208,6 +312,10 @@ def _may_limit(ctx: DecisionContext, backlog: Backlog) -> bool:
     """Return whether a limit can be computed, and whether pods apply and undo it at once."""
     is_live = ctx.policy.workers.mode is Mode.AUTO and ctx.live.workers is not None and not ctx.target.restart_delivery
     return is_live and backlog.usual_seconds > 0
+
+
+def _may_start_limit(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
+    return _may_limit(ctx, backlog) and _is_certain(ctx) and not _is_lopsided(work)
 
 
 def _is_certain(ctx: DecisionContext) -> bool:
@@ -222,7 +330,7 @@ def _own_ceiling(ctx: DecisionContext) -> int | None:
 def _overloads_pods(ctx: DecisionContext) -> bool:
     """Return whether pods are far above their own ceiling. They then waste their work on runs that time out."""
     work, most = ctx.work, _own_ceiling(ctx) or min(suspected_ceilings(ctx.state.capacity), default=None)
-    return work is not None and most is not None and work.running > (DOUBLE * most + 1) * work.pods
+    return work is not None and most is not None and work.running > (OVERLOADED_POD * most + 1) * work.pods
 
 
 def _may_have_shrunk(ctx: DecisionContext) -> bool:
@@ -231,17 +339,17 @@ def _may_have_shrunk(ctx: DecisionContext) -> bool:
     Timeouts waste so much work that twice the pods may complete no more runs, although each pod is the bottleneck.
     """
     capacity = ctx.state.capacity
-    return curve.is_likely_below(capacity.curve, capacity.proven_concurrency / DOUBLE)
+    return curve.is_likely_below(capacity.curve, SHRUNK_CAPACITY * capacity.proven_concurrency)
 
 
 def _is_lopsided(work: Work) -> bool:
     """Return whether the backlog is mostly in one pod, such as the one that was overloaded first."""
-    return work.busiest - NOISE_SIGMAS * sqrt(work.busiest) > DOUBLE * work.running / max(work.pods, 1.0)
+    return work.busiest - NOISE_SIGMAS * sqrt(work.busiest) > LOPSIDED_POD * work.running / max(work.pods, 1.0)
 
 
 def _is_slow(ctx: DecisionContext, work: Work) -> bool:
     usual = _arrivals(ctx, work) * _usual(ctx)
-    return usual > 0 and work.load > DOUBLE * usual + NOISE_SIGMAS * sqrt(usual)
+    return usual > 0 and work.load > BACKLOG_LOAD * usual + NOISE_SIGMAS * sqrt(usual)
 
 
 def _hurts(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
@@ -253,6 +361,10 @@ def _hurts(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
 
 def _is_failing(ctx: DecisionContext, backlog: Backlog) -> bool:
     return ctx.amount(SignalName.ERROR_RATIO) >= backlog.usual_errors + FAILING_SHARE
+
+
+def _is_clearly_less(ctx: DecisionContext, goodput: float, other: float) -> bool:
+    return _is_below(ctx, THROUGHPUT_CHANGE * goodput, other)
 
 
 def _is_below(ctx: DecisionContext, rate: float, other: float) -> bool:

@@ -91,8 +91,8 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         need, reason = for_latency, Reason.LATENCY_OBJECTIVE
         concurrency = counted(ctx.state.latency_limit.concurrency if ctx.state.latency_limit else 0.0, "concurrent run")
         why = f"the latency objective needs {counted(need, 'replica')} with about {concurrency} per pod"
-    if (for_trial := bottleneck.trial_replicas(ctx)) > need:
-        need, reason = for_trial, Reason.DEMAND
+    if (for_pile_up := bottleneck.pile_up_replicas(ctx)) > need:
+        need, reason = for_pile_up, Reason.DEMAND
         why = f"runs take far longer than usual, so the operator tests whether {counted(need, 'replica')} help"
     proven, trusted = trusted_replicas(ctx, _turnover(ctx)), trusted_runs(ctx)
     unproven = Cause.CONSOLIDATION if ctx.state.capacity.counted else Cause.UNMEASURED
@@ -105,7 +105,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     fits = (
         min_slots * growth <= each * current
         and work.ahead <= workers * current
-        and max(external, for_latency, for_trial, proven) <= current
+        and max(external, for_latency, for_pile_up, proven) <= current
     )
     if fits and current and policy.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, max=current))
