@@ -35,11 +35,11 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation("the concurrency ceiling", {"estimators.curve.ceiling": Returns(None)}, (_POOL, _POOL_BURST)),
         Ablation(
             "planning only for trusted runs",
-            {"sizing.trial.trusted_replicas": Returns(1)},
+            {"sizing.exploration.trusted_replicas": Returns(1)},
             (_POOL_BURST, _RANDOM_POOLS),
         ),
         Ablation("open provider calls", {"estimators.knee.update": Argument(0)}, (_RANDOM_ASYNC, _RANDOM_POOLS)),
-        Ablation("the scout", {"sizing.trial.trial_runs": Returns(None)}, (_RANDOM_ASYNC,)),
+        Ablation("the scout", {"sizing.exploration.scout_runs": Returns(None)}, (_RANDOM_ASYNC,)),
         Ablation(
             "the direct signs of a full pod", {"estimators.fullness.learn_fullness": Argument(1)}, (_RANDOM_FULL,)
         ),

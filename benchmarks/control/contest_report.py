@@ -100,7 +100,7 @@ def decisions(agent: Agent, arm: Arm, seed: int) -> Iterator[str]:
     cell, timeline = group(agent, arm, seed), Timeline()
     operator = Agentscaler(keep=True, **dict(cell.entries[0].parameters))
     play(case_of(cell), operator, timeline)
-    yield "second running queued failed ready wanted workers preferred trial horizon"
+    yield "second running queued failed ready wanted workers preferred scout horizon"
     failures = (timeline.timed_out, timeline.failed, timeline.lost, timeline.refused)
     for i, each in enumerate(operator.decisions):
         yield (

@@ -39,10 +39,10 @@ from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.breaker import tune_breaker
 from agentscaler.core.sizing.cache import tune_cache
+from agentscaler.core.sizing.exploration import scout_runs
 from agentscaler.core.sizing.proposal import Proposal, apply_limits
 from agentscaler.core.sizing.replacement import replace_leaking_pod
 from agentscaler.core.sizing.replicas import compute_replicas, keep_unavailable, slots
-from agentscaler.core.sizing.trial import trial_runs
 from agentscaler.core.sizing.workers import compute_workers, effective_workers
 
 
@@ -106,7 +106,7 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
         horizon_seconds=state.capacity.horizon_seconds,
         preferred_runs=trusted if (trusted := trusted_runs(ctx)) < (settings.workers or 0) else None,
-        trial_runs=trial_runs(ctx, settings.workers),
+        trial_runs=scout_runs(ctx, settings.workers),
         extra_runs=extra_runs(ctx, settings.workers),
         standby=sleep.needs_standby(ctx, settings.replicas) or None,
         leaving_pod=proposal.leaving_pod,

@@ -173,7 +173,7 @@ class Service:
         self._created, self._changing, self._until_arrival = pods, True, self._load.expovariate(1.0)
         self._next_scrape, self._next_decision = 0.0, 7.0
         self._counters: dict[Any, float] = Counter()
-        self.horizon, self.preferred, self.trial = DEFAULT_HORIZON_SECONDS, inf, 0
+        self.horizon, self.preferred, self.scout_runs = DEFAULT_HORIZON_SECONDS, inf, 0
         self._start_cohort()
         self._scrapes: deque[Scrape] = deque(maxlen=ceil(600 / scrape) + 1)
 
@@ -248,7 +248,7 @@ class Service:
         if not self.shares_queue:
             return pod
         scout = serving[int(self.now // self.horizon) % len(serving)]
-        if _load(scout) < self.trial:
+        if _load(scout) < self.scout_runs:
             return scout
         limit, idlest = min(self.preferred, self.workers), least_loaded(serving)
         return idlest if _load(idlest) < limit <= _load(pod) else pod
@@ -395,7 +395,7 @@ class Service:
         decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)
         self.state, size = decision.state, decision.settings.replicas
         self.workers, self.preferred = decision.settings.workers or self.workers, decision.preferred_runs or inf
-        self.trial = decision.trial_runs or 0
+        self.scout_runs = decision.trial_runs or 0
         self._start_cohort()
         if self.horizon != (horizon := decision.horizon_seconds or DEFAULT_HORIZON_SECONDS):
             for pod in self.pods if horizon < self.horizon else ():

@@ -183,18 +183,18 @@ def test_an_agent_that_loses_its_proven_capacity_gets_pods_before_its_workers_fi
     service = Service(Agent(seconds=20, timeout=180), given, rate=lambda _: 2, pods=3, seed=seed, step=1.0).run(1500)
     assert service.state.capacity.proven_concurrency >= 32
     service.agent.pool = 4
-    assert service.run(1200).figures(1500).failed_percent < 10, "a quarter of the runs fail without the trial"
+    assert service.run(1200).figures(1500).failed_percent < 10, "a quarter of the runs fail without those pods"
     assert service.figures(1900).failed_percent == 0
 
 
 @every_seed
-def test_runs_that_all_hang_get_no_trial_pods_once_they_have_failed_to_help(seed):
+def test_runs_that_all_hang_get_no_more_pods_once_they_have_failed_to_help(seed):
     given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}
     service = Service(Agent(seconds=20, timeout=180), given, rate=lambda _: 2, pods=3, seed=seed, step=1.0).run(1500)
     service.agent.seconds = 600
     service.run(300).agent.seconds = 20
-    trials = [each.settings.replicas for _, each in service.run(200).decisions if "tests whether" in each.summary]
-    assert max(trials, default=0) <= 12
+    tried = [each.settings.replicas for _, each in service.run(200).decisions if "tests whether" in each.summary]
+    assert max(tried, default=0) <= 12
 
 
 def test_a_stored_backlog_without_the_limit_keeps_its_meaning():

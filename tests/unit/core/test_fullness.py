@@ -96,14 +96,14 @@ def test_a_limit_from_refusals_ends_if_the_queue_overflows_while_pods_find_no_no
     assert hold(world, 1, **overflow).state.capacity.accepted is None
 
 
-@pytest.mark.parametrize(("large_run_mebibytes", "trial"), [(0, 14), (580, 11)])
-def test_the_scout_keeps_the_memory_reserve_for_a_large_run(large_run_mebibytes, trial):
+@pytest.mark.parametrize(("large_run_mebibytes", "scout_runs"), [(0, 14), (580, 11)])
+def test_the_scout_keeps_the_memory_reserve_for_a_large_run(large_run_mebibytes, scout_runs):
     world = loop(proven=8.0)
     hold(world, 4, runs=4)
     old = Moments(*(20 * each for each in astuple(FOOTPRINT.moments)))
     footprint = replace(FOOTPRINT, moments=old, excess_bytes=large_run_mebibytes * MEBIBYTE)
     world.state, held = replace(world.state, footprint=footprint), 230 * MEBIBYTE
-    assert hold(world, 1, runs=4, memory_max_bytes=held, memory_mean_bytes=held).trial_runs == trial
+    assert hold(world, 1, runs=4, memory_max_bytes=held, memory_mean_bytes=held).trial_runs == scout_runs
 
 
 def test_a_new_image_may_accept_more():
@@ -208,7 +208,7 @@ def test_without_a_scout_the_service_tries_one_pod_fewer(signals):
     assert pods == 7, "8 pods would keep 120 runs within 16 per pod"
 
 
-def test_failing_runs_stop_the_trial_for_a_while():
+def test_failing_runs_stop_the_scout_for_a_while():
     world = loop(proven=16.0)
     hold(world, 40, runs=12)
     assert hold(world, 1, runs=12, error_ratio=0.05).trial_runs is None
@@ -216,7 +216,7 @@ def test_failing_runs_stop_the_trial_for_a_while():
     assert hold(world, 10, runs=12).trial_runs == 26
 
 
-def test_a_service_at_a_minimum_of_several_pods_has_nothing_to_gain_from_a_trial():
+def test_a_service_at_a_minimum_of_several_pods_has_nothing_to_gain_from_a_scout():
     world = loop(proven=16.0)
     world.policy = replace(world.policy, replicas=ReplicaPolicy(min=4, max=50))
     assert hold(world, 40, runs=2).trial_runs is None
@@ -320,10 +320,10 @@ def test_a_pod_admits_a_burst_of_four_times_its_proven_concurrency(proven, most,
     assert hold(world, 4, runs=10, queue_depth=5).settings.workers == workers
 
 
-@pytest.mark.parametrize(("horizon", "proven", "trial"), [(60, 16.0, 26), (300, 16.0, 40), (300, 4.0, 14)])
-def test_the_scout_takes_a_larger_step_from_a_proven_concurrency_if_runs_are_long(horizon, proven, trial):
+@pytest.mark.parametrize(("horizon", "proven", "scout_runs"), [(60, 16.0, 26), (300, 16.0, 40), (300, 4.0, 14)])
+def test_the_scout_takes_a_larger_step_from_a_proven_concurrency_if_runs_are_long(horizon, proven, scout_runs):
     world = loop(proven=proven, horizon_seconds=horizon)
-    assert hold(world, 1, runs=8, service_time=horizon / 3).trial_runs == trial
+    assert hold(world, 1, runs=8, service_time=horizon / 3).trial_runs == scout_runs
 
 
 def test_runs_before_an_overload_are_remembered_when_it_lengthens_the_horizon():

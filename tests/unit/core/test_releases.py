@@ -83,7 +83,7 @@ def test_a_stalled_rollout_gets_the_ready_pods_that_it_needs(before, unavailable
     assert stalled(before, unavailable, least=least).settings.replicas == after
 
 
-def test_a_trial_of_added_pods_does_not_count_the_broken_ones():
+def test_the_step_of_added_pods_does_not_count_the_broken_ones():
     policy = replace(POLICY, replicas=replace(POLICY.replicas, max=30), workers=replace(POLICY.workers, max=4))
     pods = (Pod("new", START, problem="ImagePullBackOff"),)
     target = replace(FIRST, replicas=9, ready_replicas=0, old_ready_replicas=4, rolling_out=True, pods=pods)

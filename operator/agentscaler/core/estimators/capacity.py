@@ -34,13 +34,13 @@ BURST_FACTOR = 4
 """Unless the user sets a maximum, a pod may admit this multiple of the runs that it is known to serve while runs queue.
 A burst would otherwise overflow the queue of an agent that has room for it."""
 PAUSE_HORIZONS, PAUSE_GROWTH, MAX_PAUSE_SECONDS = 4.0, 3.0, 6 * 3600.0
-"""Trials stop for this many horizons when they confirm a ceiling or runs fail. Each further pause is longer."""
+"""Exploration stops for this many horizons when it confirms a ceiling or runs fail. Each further pause is longer."""
 DOUBT_SECONDS = 45.0
 """The shortest time between two reductions of the assumption, in which new pods can show their effect."""
 CALLS_SECONDS, MIXED_CALLS_SECONDS = 900.0, 20.0
 """The evidence from open calls fades over the first time, or over the second while it may come from old pods."""
 FAILED_RUNS = 1.5
-"""Trials stop if this many runs fail in the metrics window, beyond twice the usual share."""
+"""Exploration stops if this many runs fail in the metrics window, beyond twice the usual share."""
 
 
 class Source(StrEnum):
@@ -170,7 +170,7 @@ def has_no_slack(ctx: DecisionContext) -> bool:
 
 
 def is_paused(capacity: Capacity, now: float) -> bool:
-    """Return whether trials of a higher concurrency have been stopped for now."""
+    """Return whether the exploration of a higher concurrency has been stopped for now."""
     return capacity.pause is not None and 0 <= now - capacity.pause.at < capacity.pause.value
 
 
@@ -301,7 +301,7 @@ def _paused(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     last = capacity.pause
     if is_paused(capacity, ctx.now):
         return capacity
-    # Trials that have gone well for as long as the last pause start from the shortest pause again.
+    # Exploration that has gone well for as long as the last pause starts from the shortest pause again.
     is_repeated = last is not None and (capacity.ceiling or ctx.now - last.at < PAUSE_GROWTH * last.value)
     seconds = PAUSE_GROWTH * last.value if last and is_repeated else PAUSE_HORIZONS * cohorts.applied_horizon(ctx)
     return replace(capacity, pause=Sample(ctx.now, min(seconds, MAX_PAUSE_SECONDS)))

@@ -93,7 +93,8 @@ class Decision:
     preferred_runs: int | None = None
     """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
     trial_runs: int | None = None
-    """The concurrency up to which one pod, the scout, should take new runs first; None if there is nothing to test."""
+    """The concurrency up to which one pod, the scout, should take new runs first; None if there is nothing to test.
+    Decision records store this field, so it keeps its name."""
     extra_runs: int | None = None
     """The most runs that a gate may start above its workers; None unless memory allows fewer than its default."""
     standby: bool | None = None

@@ -36,7 +36,7 @@ class Knee:
     is_suspected: bool = False
     """Whether the evidence favors a ceiling. A pod is then planned for no more than `runs`."""
     is_certain: bool = False
-    """Whether it rules out that there is none. Otherwise a trial may exceed the ceiling."""
+    """Whether it rules out that there is none. Otherwise the scout may exceed the ceiling."""
     noise_seconds: float = 10.0
     noise_windows: float = 2.0
     """The variance of the call time in one pass divided by its mean, and the number of passes behind that."""

@@ -211,7 +211,7 @@ class Capacity:
     """The curve without the quick runs. It is empty until there have been some."""
     knee: Knee = NO_CALLS
     pause: Sample | None = None
-    """When trials of a higher concurrency last stopped, and for how many seconds."""
+    """When the exploration of a higher concurrency last stopped, and for how many seconds."""
     accepted: Sample | None = None
     """When a gate last reported that its agent refuses runs, and above which concurrency."""
     accepted_seconds: float = 0.0

@@ -33,8 +33,8 @@ from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.state import RECENT_SECONDS, ControllerState, Sample, Work
 from agentscaler.core.model.values import last_result, replace
 from agentscaler.core.model.wording import counted
+from agentscaler.core.sizing.exploration import retests_ceiling, trusted_replicas
 from agentscaler.core.sizing.proposal import Proposal, apply_limits, replicas_for
-from agentscaler.core.sizing.trial import retests_ceiling, trusted_replicas
 from agentscaler.core.sizing.workers import background_runs_per_pod, effective_workers, lasting_workers, planned_runs
 
 RESERVE, RESERVE_WITHOUT_QUEUE = 0.03, 0.12

@@ -34,13 +34,13 @@ GROWTH, MIN_ADDED = 2, 4
 """Pods that only a lack of proof requires grow by this factor or this number, and then have to become ready."""
 
 
-def trial_runs(ctx: DecisionContext, workers: int | None) -> int | None:
+def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     """Return the concurrency that the scout should try, or None if there is nothing to gain."""
     capacity, replicas = ctx.state.capacity, ctx.policy.replicas
     if not capacity.counted or is_paused(capacity, ctx.now) or 1 < replicas.min >= ctx.current.replicas:
         return None
     trusted = trusted_runs(ctx)
-    # Slow probes can have other causes than runs, so they stop the trial only if run times agree.
+    # Slow probes can have other causes than runs, so they stop the scout only if run times agree.
     is_doubted = is_doubtful(capacity.proof, capacity.proven_concurrency)
     tested = {Source.CURVE} if is_doubted else {Source.CURVE, Source.PROBES}
     tested |= set() if capacity.knee.is_certain else {Source.CALLS}
