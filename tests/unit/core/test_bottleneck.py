@@ -7,10 +7,12 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType
 from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.policy import WorkerPolicy
 from agentscaler.core.model.state import Backlog
 from agentscaler.stored import stored_memory
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service
+from tests.support.core.worlds import POLICY, Loop
 from tests.support.effort import SEED, seed_cases
 
 pytestmark = pytest.mark.slow
@@ -59,6 +61,12 @@ def test_a_server_that_loses_throughput_recovers_from_a_burst(seed, shares):
     after = service.figures(START + 1500)
     assert (after.failed_percent, service.state.backlog) == (0, None)
     assert after.p50 < 30
+
+
+@pytest.mark.parametrize("seed", [0, 5, 9, 20])
+def test_neither_one_full_pod_nor_a_suspected_ceiling_delays_the_limit_until_runs_time_out(seed):
+    """With these seeds, the first pod stays far fuller than the others, or the onset looks like a ceiling."""
+    assert was_limited(thrashing(seed).run(240))
 
 
 @pytest.mark.full
@@ -132,6 +140,20 @@ def test_a_limit_that_costs_throughput_is_undone(seed):
     service.agent.shared, service.agent.seconds, service.agent.timeout = inf, 25, 120
     assert service.run(600).figures(START + 900).failed_percent < 1
     assert not any(each.state.backlog and each.state.backlog.limit for at, each in service.decisions if at > 1320)
+
+
+def test_a_limit_is_not_judged_by_the_throughput_from_before_it_took_effect():
+    loop = Loop(replace(POLICY, workers=WorkerPolicy(min=1, max=64)))
+    loop.tick()
+    backlog = Backlog(loop.now, 150, 0.0, 8, 2.0, True, 440, usual_seconds=7, usual_goodput=3.2, limit=28, workers=64)
+    loop.state = replace(loop.state, backlog=backlog, work=())
+
+    def is_limited(running):
+        timing_out = {"request_rate_60": 8, "request_rate_120": 8, "error_ratio": 0.95, "service_time": 7}
+        return loop.tick(seconds=15, in_flight=running, queue_depth=450 - running, **timing_out).state.backlog.limit > 0
+
+    assert all(is_limited(running) for running in (450, 450, 370, 280, 180, 60))
+    assert not all(is_limited(60) for _ in range(4)), "the throughput has not recovered"
 
 
 @every_seed

@@ -64,7 +64,7 @@ OVERLOADED_POD = 2.0
 SHRUNK_CAPACITY = 0.5
 """A ceiling below this share of the proven concurrency means that pods have lost capacity."""
 LOPSIDED_POD = 2.0
-"""A pod with this multiple of the mean runs holds the backlog."""
+"""A pod with this multiple of the mean runs stands out."""
 RETRY_SECONDS = 300.0
 """Time until the operator adds pods again after they did not help."""
 SLOW_EFFECT_SECONDS = 300.0
@@ -212,7 +212,7 @@ def _while_measuring(ctx: DecisionContext, old: Backlog, measured: Backlog) -> B
 
 def _while_adding_pods(ctx: DecisionContext, work: Work, old: Backlog, measured: Backlog) -> Backlog:
     """Conclude that the bottleneck is shared once the added pods have had their time. At the maximum, try a limit."""
-    if _is_lopsided(work):
+    if _is_lopsided(work, old):
         return measured
     has_grown, replicas = work.pods >= TELLING_GROWTH * old.pods, ctx.policy.replicas
     if not has_grown and work.pods < replicas.max and replicas.mode is Mode.AUTO:
@@ -246,9 +246,12 @@ def _while_limiting(ctx: DecisionContext, old: Backlog) -> Backlog:
         return old
     if max(fmean(each.load for each in ctx.state.work), work.load) <= old.limit or not _may_limit(ctx, old):
         return _lifted(ctx, old)
-    falls = HARMFUL_FALL * work.running < old.running and _is_below(ctx, HARMFUL_FALL * goodput, old.goodput)
+    # The throughput is a mean over the last minute. While the old runs time out, the present runs fall long before it
+    # recovers, so they are averaged too.
+    running = _mean_running(ctx)
+    falls = HARMFUL_FALL * running < old.running and _is_below(ctx, HARMFUL_FALL * goodput, old.goodput)
     has_applied = max(each.running for each in ctx.state.work) < APPLIED_RUNS * old.limit
-    if falls or (has_applied and _is_below(ctx, LIMITED_SLOWDOWN * ending, _mean_running(ctx) / old.usual_seconds)):
+    if falls or (has_applied and _is_below(ctx, LIMITED_SLOWDOWN * ending, running / old.usual_seconds)):
         return undone
     helps = not _is_failing(ctx, old) or _is_clearly_less(ctx, old.goodput, goodput)
     return replace(
@@ -315,7 +318,7 @@ def _may_limit(ctx: DecisionContext, backlog: Backlog) -> bool:
 
 
 def _may_start_limit(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
-    return _may_limit(ctx, backlog) and _is_certain(ctx) and not _is_lopsided(work)
+    return _may_limit(ctx, backlog) and _is_certain(ctx) and not _is_lopsided(work, backlog)
 
 
 def _is_certain(ctx: DecisionContext) -> bool:
@@ -328,8 +331,14 @@ def _own_ceiling(ctx: DecisionContext) -> int | None:
 
 
 def _overloads_pods(ctx: DecisionContext) -> bool:
-    """Return whether pods are far above their own ceiling. They then waste their work on runs that time out."""
-    work, most = ctx.work, _own_ceiling(ctx) or min(suspected_ceilings(ctx.state.capacity), default=None)
+    """Return whether pods are far above their own ceiling. They then waste their work on runs that time out.
+
+    The onset of a shared bottleneck can raise the suspicion of a ceiling, and runs that all outlast the horizon never
+    remove it. A suspicion therefore counts only once runs fail, and does not end a limit.
+    """
+    work, most, backlog = ctx.work, _own_ceiling(ctx), ctx.state.backlog
+    if not most and ctx.amount(SignalName.ERROR_RATIO) >= FAILING_SHARE and not (backlog and backlog.limit):
+        most = min(suspected_ceilings(ctx.state.capacity), default=None)
     return work is not None and most is not None and work.running > (OVERLOADED_POD * most + 1) * work.pods
 
 
@@ -342,9 +351,14 @@ def _may_have_shrunk(ctx: DecisionContext) -> bool:
     return curve.is_likely_below(capacity.curve, SHRUNK_CAPACITY * capacity.proven_concurrency)
 
 
-def _is_lopsided(work: Work) -> bool:
-    """Return whether the backlog is mostly in one pod, such as the one that was overloaded first."""
-    return work.busiest - NOISE_SIGMAS * sqrt(work.busiest) > LOPSIDED_POD * work.running / max(work.pods, 1.0)
+def _is_lopsided(work: Work, backlog: Backlog) -> bool:
+    """Return whether the backlog may be mostly in the pods that were overloaded first.
+
+    A shared bottleneck keeps those pods full too, but its runs also pile up in the added pods.
+    """
+    busiest = work.busiest - NOISE_SIGMAS * sqrt(work.busiest)
+    stands_out = busiest > LOPSIDED_POD * work.running / max(work.pods, 1.0)
+    return stands_out and max(backlog.usual_pods, 1.0) * busiest > work.running / 2
 
 
 def _is_slow(ctx: DecisionContext, work: Work) -> bool:
