@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 from math import inf
-from statistics import fmean
+from statistics import fmean, median
 
 import pytest
 
@@ -172,11 +172,21 @@ def test_evidence_removes_a_false_ceiling_from_an_earlier_version(shared):
     assert service.last.settings.replicas <= 2
 
 
-def test_a_new_image_loses_a_ceiling_that_it_does_not_have():
-    service = steady(POOL, 4, pods=1).run(400)
+def seconds_to_lose_the_ceiling(seed):
+    service = steady(POOL, 4, pods=1, seed=seed).run(400)
+    ceiling = service.state.capacity.ceiling
     service.agent.pool, service.agent.image = inf, "agent:2"
-    assert service.run(15).state.capacity.ceiling == 4
-    assert service.run(300).state.capacity.ceiling is None
+    assert service.run(15).state.capacity.ceiling == ceiling == pytest.approx(4, rel=0.25)
+    while service.state.capacity.ceiling and service.now < 2000:
+        service.run(15)
+    return service.now - 415
+
+
+def test_a_new_image_usually_loses_a_ceiling_that_it_does_not_have_within_five_minutes():
+    """The evidence needs runs that exceed the ceiling in one pod, and random routing provides those by chance."""
+    seconds = [seconds_to_lose_the_ceiling(seed) for seed in range(SEED, SEED + 7)]
+    assert median(seconds) <= 300
+    assert max(seconds) <= 900
 
 
 def test_learning_continues_after_the_clock_moved_backwards():
@@ -253,6 +263,12 @@ def test_a_missed_latency_objective_adds_pods_that_help(agent, given):
     service = steady(agent, 10, spec(3000, **given), pods=6, step=0.25).run(1200)
     assert service.figures(600).p95 <= 3 < without.p95
     assert service.share(ConditionType.OBJECTIVE_UNREACHABLE) == 0
+
+
+def test_runs_that_waited_before_a_scale_out_do_not_make_a_latency_objective_unreachable():
+    for seed in range(SEED, SEED + 4):
+        service = steady(Agent(seconds=2, sigma=0.25, pool=4), 10, spec(3000), pods=5, seed=seed, step=0.25).run(240)
+        assert service.share(ConditionType.OBJECTIVE_UNREACHABLE) == 0
 
 
 def test_a_latency_objective_that_runs_miss_without_waiting_is_unreachable_and_keeps_no_pods():

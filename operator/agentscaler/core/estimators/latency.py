@@ -29,9 +29,14 @@ def is_missed(ctx: DecisionContext) -> bool:
 
 
 def is_out_of_reach(ctx: DecisionContext) -> bool:
-    """Return whether the objective would clearly be missed even without waiting."""
-    objective = ctx.policy.objectives.latency
-    return objective is not None and MARGIN * _unloaded_seconds(ctx) > objective.target_seconds
+    """Return whether the objective would clearly be missed even without waiting.
+
+    After a scale-out, the latency still covers runs that waited in fuller pods, which the concurrency no longer shows.
+    """
+    objective, settling = ctx.policy.objectives.latency, _settling_seconds(ctx)
+    if objective is None or any(each.amount > 0 and ctx.now - each.at < settling for each in ctx.state.changes):
+        return False
+    return MARGIN * _unloaded_seconds(ctx) > objective.target_seconds
 
 
 def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
@@ -39,7 +44,7 @@ def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
     objective, limit, work = ctx.policy.objectives.latency, ctx.state.latency_limit, ctx.work
     if objective is None or (limit is not None and not limit.concurrency > 0):
         return None
-    latency, pause = ctx.value(SignalName.LATENCY), ctx.policy.window_seconds + ctx.state.startup.seconds
+    latency, pause = ctx.value(SignalName.LATENCY), _settling_seconds(ctx)
     if work is None or not work.certain or latency is None or (limit and 0 <= ctx.now - limit.at < pause):
         return limit
     concurrency = _concurrency(ctx)
@@ -53,6 +58,11 @@ def learn_latency_limit(ctx: DecisionContext) -> LatencyLimit | None:
         return limit
     relaxed = limit.concurrency / TIGHTEN if is_missed(ctx) else RELAX * limit.concurrency
     return LatencyLimit(relaxed, ctx.now) if relaxed < (ctx.applied_workers or 2 * concurrency) else None
+
+
+def _settling_seconds(ctx: DecisionContext) -> float:
+    """Return the time after which the latency shows the effect of added pods."""
+    return ctx.policy.window_seconds + ctx.state.startup.seconds
 
 
 def _unloaded_seconds(ctx: DecisionContext) -> float:
