@@ -39,8 +39,9 @@ FIGURES = (
 
 
 class Verdict(StrEnum):
-    """What the runs show about a mechanism. Over several loads, the first verdict in this order counts."""
+    """What the runs on all its loads show about a mechanism. The first verdict that applies counts."""
 
+    TRADE_OFF = "trade-off"
     HELPS = "helps"
     UNCLEAR = "unclear"
     NO_BENEFIT = "no benefit"
@@ -79,8 +80,9 @@ def differences(full: Sequence[Row], without: Sequence[Row]) -> list[Difference]
 
 def verdict(found: Sequence[Difference]) -> Verdict:
     """Judge a mechanism by its differences on any number of loads."""
-    if any(each.is_clear and each.mean > 0 for each in found):
-        return Verdict.HELPS
+    clear = [each.mean for each in found if each.is_clear]
+    if any(mean > 0 for mean in clear):
+        return Verdict.TRADE_OFF if min(clear) < 0 else Verdict.HELPS
     if any(each.mean + each.noise > each.figure.margin for each in found):
         return Verdict.UNCLEAR
     return Verdict.NO_BENEFIT if any(each.mean or each.noise for each in found) else Verdict.NO_EFFECT

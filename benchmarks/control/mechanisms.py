@@ -16,12 +16,14 @@ from benchmarks.control import data
 from benchmarks.control.ablations import ABLATIONS, Ablation
 from benchmarks.control.cells import PROCESSES, PRODUCT, Entry, Group, each, rows_of
 from benchmarks.control.effects import FIGURES, Verdict, differences, verdict
-from benchmarks.control.exercises import Exercise, RandomAgents
+from benchmarks.control.exercises import Exercise, RandomAgents, random_agents
 from benchmarks.control.overrides import POLICY
 from benchmarks.control.table import table_row
 
 OUT = Path(__file__).parent.parent / "mechanisms.md"
 SEEDS = 10
+ORDINARY = random_agents()
+"""Every mechanism is also judged on these agents, because a chosen load cannot show its harm elsewhere."""
 HEAD = """\
 # Effect of each mechanism
 
@@ -34,16 +36,18 @@ is crowded if it starts in a pod above 80 % of the memory limit.
 
 | Verdict | Meaning |
 | --- | --- |
-| helps | At least one figure is worse without the mechanism, and bold. |
-| unclear | No such figure exists, but an interval reaches above its margin. More seeds may decide it. |
+| trade-off | One bold figure is worse without the mechanism, and another is better. |
+| helps | At least one bold figure is worse without the mechanism, and none is better. |
+| unclear | No bold figure is worse without the mechanism, but an interval reaches above its margin. |
 | no benefit | All intervals end below their margins. |
 | no effect | All figures are identical, so these loads do not exercise the mechanism. |
 
 A verdict holds only for the listed loads. The intervals are not corrected for the number of comparisons. The simulator
 has no missing metrics, queue workers, sessions, garbage collection or cache TTLs. Tests cover those mechanisms; see
-[how scaling works](../docs/concepts/scaling.md). Each load was chosen to exercise its mechanism, so a verdict shows
-that a mechanism can help, not how often it does. For random agents, pods and p95 are geometric means over the agents of
-a seed, violations are failed runs, and a failed run counts as the client's timeout in p95."""
+[how scaling works](../docs/concepts/scaling.md). The last load of each mechanism is random agents of all kinds, and
+shows what ordinary agents gain or lose. The other loads were chosen to exercise the mechanism. For random agents, pods
+and p95 are geometric means over the agents of a seed, violations are failed runs, and a failed run counts as the
+client's timeout in p95."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,14 +129,14 @@ def _merged(rows: Sequence[Row]) -> Row:
     )
 
 
-def _selected(ablations: Sequence[Ablation], words: Sequence[str], *, synthetic: bool) -> list[Ablation]:
+def selected(ablations: Sequence[Ablation], words: Sequence[str], *, synthetic: bool) -> list[Ablation]:
     """Return the ablations whose names contain one of the words, without the public traces if `synthetic` is set."""
     named = [a for a in ablations if not words or any(word in a.mechanism for word in words)]
     if synthetic:
         named = [
             replace(a, exercises=tuple(x for x in a.exercises if not isinstance(x.load, suite.Load))) for a in named
         ]
-    return [a for a in named if a.exercises]
+    return [replace(a, exercises=(*a.exercises, ORDINARY)) for a in named]
 
 
 def main() -> None:
@@ -148,7 +152,7 @@ def main() -> None:
     sections = {
         title: found
         for title, given in ABLATIONS.items()
-        if (found := _selected(given, arguments.mechanism, synthetic=arguments.synthetic))
+        if (found := selected(given, arguments.mechanism, synthetic=arguments.synthetic))
     }
     ablations = [ablation for found in sections.values() for ablation in found]
     if not ablations:

@@ -49,6 +49,19 @@ def test_no_benefit_needs_an_interval_below_the_margin(without: tuple[float, ...
     assert verdict(differences(pods(100, 100, 100), pods(*without))) is expected
 
 
+def test_a_clear_harm_on_any_load_makes_a_benefit_a_trade_off() -> None:
+    full = pods(100, 100, 100)
+    benefit, harm, noise = (differences(full, pods(*each)) for each in ((104, 105, 106), (94, 95, 96), (80, 95, 110)))
+    assert verdict(benefit + harm) is Verdict.TRADE_OFF
+    assert verdict(benefit + noise) is Verdict.HELPS
+
+
+@pytest.mark.parametrize("synthetic", [False, True])
+def test_every_mechanism_is_also_judged_on_random_agents_of_all_kinds(*, synthetic: bool) -> None:
+    found = mechanisms.selected(ALL, (), synthetic=synthetic)
+    assert [each.exercises[-1].name for each in found] == ["random-untold"] * len(ALL)
+
+
 def test_one_seed_supports_no_verdict() -> None:
     assert verdict(differences(pods(100), pods(200))) is Verdict.UNCLEAR
 
