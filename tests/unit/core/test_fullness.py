@@ -334,7 +334,7 @@ def test_runs_before_an_overload_are_remembered_when_it_lengthens_the_horizon():
     assert decision.state.recent_runs == (Level(4, 10.0, pytest.approx(20.0 + 10 * log(150 / 60))),)
 
 
-def test_a_quiet_minute_of_long_runs_does_not_discredit_a_new_image():
+def test_a_new_image_is_assumed_to_serve_one_step_less_than_was_proven():
     world = loop(proven=48.0, curve=Curve(points=(Point(8, 9.0, 0.0),)))
     world.target = replace(world.target, image="agent:2")
     rates = {"request_rate_60": 0.05, "request_rate_120": 0.2, "request_rate_300": 0.4, "service_time": 200}

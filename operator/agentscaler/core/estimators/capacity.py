@@ -13,30 +13,27 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import StrEnum
 from itertools import repeat
-from math import ceil, exp, inf, sqrt
+from math import ceil, exp, inf
 from typing import NamedTuple
 
 from agentscaler.core.estimators import cohorts, curve, fullness, knee, proof, provider
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.open_calls import WARM_UP_SECONDS, Knee
 from agentscaler.core.model.policy import Mode, WorkerPolicy
-from agentscaler.core.model.state import RECENT_SECONDS, Capacity, Curve, Sample
+from agentscaler.core.model.state import Capacity, Curve, Sample
 from agentscaler.core.model.values import last_result, replace
 
 DEFAULT_WORKERS = 8
 """The runs that a pod is assumed to serve at once if neither the user nor the agent says otherwise."""
 STEP, EXTRA_RUNS = 1.5, 2
-"""The next concurrency to try is this multiple of the last one, plus up to this many runs. Runs that take the same
-multiple of their usual time are slow."""
+"""The next concurrency to try is this multiple of the last one, plus up to this many runs."""
 BURST_FACTOR = 4
 """Unless the user sets a maximum, a pod may admit this multiple of the runs that it is known to serve while runs queue.
 A burst would otherwise overflow the queue of an agent that has room for it."""
 PAUSE_HORIZONS, PAUSE_GROWTH, MAX_PAUSE_SECONDS = 4.0, 3.0, 6 * 3600.0
 """Exploration stops for this many horizons when it confirms a ceiling or runs fail. Each further pause is longer."""
-DOUBT_SECONDS = 45.0
-"""The shortest time between two reductions of the assumption, in which new pods can show their effect."""
 CALLS_SECONDS, MIXED_CALLS_SECONDS = 900.0, 20.0
 """The evidence from open calls fades over the first time, or over the second while it may come from old pods."""
 FAILED_RUNS = 1.5
@@ -184,7 +181,7 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
         capacity = _with_proof(ctx, _with_curves(ctx, capacity, cohort), cohort.without_quick_runs())
     if counted is not None:
         capacity = replace(capacity, counted=counted, horizon_seconds=cohorts.horizon(ctx) if counted else None)
-    capacity = _with_doubts(ctx, _with_calls(ctx, capacity))
+    capacity = _with_calls(ctx, capacity)
     if _fails_unusually(ctx) and not is_paused(capacity, ctx.now):
         capacity = _paused(ctx, capacity)
         if not provider.is_failing(ctx):  # the agent may have changed, so old evidence must not outvote new evidence
@@ -256,40 +253,6 @@ def _with_proof(ctx: DecisionContext, capacity: Capacity, cohort: Cohort) -> Cap
         scores = tuple(map(min, scores, capacity.proof or repeat(0.0)))
     proven = proof.proven(scores, min(max(capacity.proven_concurrency, 1.0), proof.contradicted(scores, learned)))
     return replace(capacity, proof=scores, proven_concurrency=proven)
-
-
-def _with_doubts(ctx: DecisionContext, capacity: Capacity) -> Capacity:
-    """Halve the assumption for a new version if its pods are swamped.
-
-    This shows within a minute, whereas runs in deep overload outlast the horizon and tell the curves nothing. If the
-    provider was the cause, a new proof restores the capacity.
-    """
-    is_new = capacity.mixed_until and ctx.now < capacity.mixed_until + RECENT_SECONDS
-    is_due = not 0 <= ctx.now - capacity.doubted_at < DOUBT_SECONDS
-    if not (is_new and is_due and _is_swamped(ctx)) or provider.is_failing(ctx):
-        return capacity
-    runs = ctx.state.work[-1].running / max(ctx.state.work[-1].pods, 1.0)
-    assumed = capacity.assumed_concurrency or (0 if ctx.policy.workers.initial else DEFAULT_WORKERS)
-    if not assumed or runs <= capacity.proven_concurrency:
-        return capacity
-    lowered = min(assumed, max(min(assumed, runs), DEFAULT_WORKERS) / 2)
-    return replace(capacity, assumed_concurrency=lowered, doubted_at=ctx.now)
-
-
-def _is_swamped(ctx: DecisionContext) -> bool:
-    """Return whether the pods hold far more runs than the arrivals used to cause."""
-    work, seconds = ctx.state.work, ctx.amount(SignalName.SERVICE_TIME)
-    if not (seconds and work and work[-1].certain):
-        return False
-    first, last = work[0], work[-1]
-    growth = max(last.load - first.load, 0.0) / max(last.at - first.at, 1.0)
-    ending = ctx.amount(SignalName.REQUEST_RATE_60)
-    if seconds > RATE_SECONDS:  # so few long runs end in a minute that a quiet one means nothing
-        ending = max(ending, ctx.amount(SignalName.REQUEST_RATE_300))
-    usual = (ending + growth) * seconds
-    # The longer the runs, the fewer of them one minute shows.
-    noise = NOISE_SIGMAS * sqrt(usual * max(seconds / RATE_SECONDS, 1.0))
-    return last.running > STEP * usual + noise
 
 
 def _fails_unusually(ctx: DecisionContext) -> bool:

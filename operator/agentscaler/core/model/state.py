@@ -201,7 +201,7 @@ class Capacity:
     assumed_concurrency: float | None = None
     """The concurrency that is trusted without proof; None for the default."""
     doubted_at: float = 0.0
-    """When slow runs last lowered that assumption."""
+    """Unused. It remains a key of the stored state and of decision records."""
     mixed_until: float = 0.0
     """Cohorts that start earlier contain runs of the previous image; 0 if nothing was learned about one."""
     ceiling: int | None = None
