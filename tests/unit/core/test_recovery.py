@@ -40,6 +40,13 @@ def test_unscraped_pod_is_reported() -> None:
     assert condition(decision, ConditionType.METRICS_AVAILABLE).reason is Reason.SIGNALS_PARTIAL
 
 
+def test_recovery_is_the_reason_only_after_the_metrics_have_returned() -> None:
+    loop = Loop(without_hold(), replace(TARGET, replicas=8, ready_replicas=8))
+    assert loop.ticks(60, pods_reporting=7.0, targets=7.0, targets_up=7.0).reason is Reason.HOLDING_UNKNOWN
+    assert loop.ticks(3).reason is Reason.HOLDING_RECOVERY
+    assert loop.target.replicas == 8
+
+
 def test_batch_with_only_one_ready_pod_is_overdue() -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
     loop.ticks(20)

@@ -160,6 +160,9 @@ def unknown(ctx: DecisionContext) -> Iterator[Limit]:
     A service without pods starts one if its queue is unknown.
     """
     policy, fallback = ctx.policy, ctx.policy.replicas.fallback
+    # A later limit takes precedence as the reason. While data is still missing, nothing is recovering yet.
+    if ctx.known_for_seconds < policy.window_seconds:
+        yield from _no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
     if ctx.knowledge not in {Knowledge.KNOWN, Knowledge.EXTERNAL}:
         yield from _no_reduction(ctx, Cause.UNKNOWN_DEMAND)
     if policy.replicas.external_target is not None and not queue.is_known(policy, ctx.observation):
@@ -168,8 +171,6 @@ def unknown(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.UNKNOWN_QUEUE, min=1)
     if ctx.target.remembered:
         yield from _no_reduction(ctx, Cause.UNKNOWN_TARGET)
-    if ctx.known_for_seconds < policy.window_seconds:
-        yield from _no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
     if is_rollout_stalled(ctx):
         yield Limit(Cause.STALLED_ROLLOUT, min=min(ctx.target.unavailable_replicas + 1, ctx.current.replicas))
     elif ctx.target.rolling_out:
