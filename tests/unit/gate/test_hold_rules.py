@@ -55,6 +55,11 @@ def test_the_prompt_and_headers_of_one_attempt_do_not_change_the_kind():
 
 def test_a_client_with_retries_can_fall_back_while_no_call_gets_through():
     limits = RateLimits()
+    limits.kind(*CHAT).refused_since = 1
+    assert holds(limits) == [PROMPT_SECONDS, BLOCKED_SECONDS - 3, math.inf], "the pod may just be new"
+    limits.kind(*CHAT).refused_since = -BLOCKED_SECONDS
+    assert holds(limits) == [PROMPT_SECONDS, PROMPT_SECONDS, math.inf], "such calls have never worked"
+    limits.kind(*CHAT).succeeded(0, failures=0)
     assert holds(limits) == [PROMPT_SECONDS, BLOCKED_SECONDS - 3, math.inf]
     assert holds(limits, runs_queue=True) == [0, 0, 0], "the queued runs may use another key"
 

@@ -126,7 +126,10 @@ class RateLimits:
         if runs_queue:  # they may use a key that the gate has not seen, and a held call keeps a worker
             yield Deadline(now, HoldEnd.LIMIT_BLOCKS_QUEUE)
         if earlier_seconds is not None:
-            yield Deadline(arrived_at + BLOCKED_SECONDS - earlier_seconds, HoldEnd.LIMIT_NOT_PASSING)
+            # A new or idle pod has seen no success either, so the limit first gets the time to pass.
+            never_works = now - kind.worked_at > _KNOWN_SECONDS and now - kind.refused_since > BLOCKED_SECONDS
+            seconds = PROMPT_SECONDS if earlier_seconds >= 0 and never_works else BLOCKED_SECONDS - earlier_seconds
+            yield Deadline(arrived_at + seconds, HoldEnd.LIMIT_NOT_PASSING)
 
     def _is_partial(self, now: float) -> bool:
         since = now - _KNOWN_SECONDS
