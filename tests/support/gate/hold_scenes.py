@@ -157,6 +157,10 @@ async def catches_timeouts(stage):
     return await falls_back(stage, outage(stage, 0, call_seconds=50), ["timeout"])
 
 
+async def catches_connect_timeouts(stage):
+    return await falls_back(stage, None, ["timeout"])
+
+
 async def catches_both(stage):
     return await falls_back(stage, outage(stage, 0, call_seconds=50), ["timeout", "connection error"])
 
@@ -298,7 +302,7 @@ async def play(scene):
 if __name__ == "__main__":
     logging.getLogger().setLevel(logging.ERROR)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
-    scenes += (tight_limit, dropped, catches_timeouts, catches_both)
+    scenes += (tight_limit, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
     scenes += (recovers_unnoticed, clients_retry, other_model, long_outage)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -57,8 +57,9 @@ def test_only_a_call_that_is_not_held_gets_the_connect_timeout_of_its_sdk(seen):
     assert (status, seconds >= 10) == (502, True)
 
 
-def test_an_agent_that_fails_on_a_connection_error_gets_its_timeouts_again(seen):
-    assert seen["catches_timeouts"] == [1, pytest.approx(21)]
+@pytest.mark.parametrize("scene", ["catches_timeouts", "catches_connect_timeouts"])
+def test_an_agent_that_fails_on_a_connection_error_gets_its_timeouts_again(seen, scene):
+    assert seen[scene] == [1, pytest.approx(21)]
 
 
 def test_an_agent_that_handles_a_connection_error_keeps_failing_fast(seen):

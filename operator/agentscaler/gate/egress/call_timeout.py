@@ -22,8 +22,8 @@ MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
 """The request header with which a client limits the hold time, in seconds."""
 _TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout", "x-server-timeout")
 """Headers in which SDKs state their timeout: OpenAI's and Anthropic's for Python, their other SDKs, and Google's."""
-CONNECT_SECONDS, SDK_CONNECT_SECONDS = 10.0, 5.0
-"""The gate's connect timeout, and the default of the SDKs for Python. No SDK states its connect timeout."""
+CONNECT_SECONDS, SDK_CONNECT_SECONDS, SDK_READ_SECONDS = 10.0, 5.0, 600.0
+"""The gate's connect timeout, and the default timeouts of the SDKs for Python. No SDK states its connect timeout."""
 _NEARLY: Final = 0.95
 
 

@@ -21,7 +21,7 @@ from aiohttp import web
 from cachetools import LRUCache, TTLCache
 
 from agentscaler.gate.egress.body import Body
-from agentscaler.gate.egress.call_timeout import CallTimeout
+from agentscaler.gate.egress.call_timeout import SDK_READ_SECONDS, CallTimeout
 from agentscaler.gate.egress.early_failure import EarlyFailures
 from agentscaler.gate.egress.hold_end import HoldEnd, HoldEndLog
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
@@ -293,6 +293,12 @@ class Hold:
         self._end(reason)
         self._remember()
         return False
+
+    def keeps_connecting(self) -> bool:
+        """Return whether a call that is not held outlasts a connect timeout, so that its client times out itself."""
+        # An SDK's option `timeout` also replaces its connect timeout.
+        is_chosen = (self.timeout.seconds or math.inf) < SDK_READ_SECONDS
+        return not self.applies and is_chosen and not self._fails_early()
 
     @property
     def _is_probe(self) -> bool:

@@ -236,6 +236,8 @@ class ProviderCall:
             log.warning("Provider %s did not respond: %s", name, reason(error))
         if not recipient.begun and self._hold.failed(None if _never_connected(error) else 502):
             return None
+        if isinstance(error, ConnectionTimeoutError) and self._hold.keeps_connecting():
+            return None
         return self._error(502, f"Provider {name} did not respond.", 1, is_silent=True)
 
     def _error(self, status: int, what: str, delay: int | None = None, is_silent: bool = False) -> web.StreamResponse:
