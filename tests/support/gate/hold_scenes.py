@@ -267,6 +267,24 @@ async def tight_limit(stage):
     return len(stage.finished), len(stage.failed)
 
 
+async def late(stage):
+    """Calls need 22 of their 30 s, and the provider refuses them from second 30 to 42."""
+    paid = Counter()
+
+    async def answer(_, prompt):
+        if 30 <= stage.now < 42:
+            return 503
+        paid[prompt] += 1
+        return await asyncio.sleep(22, 200)
+
+    async def call(at_seconds):
+        await asyncio.sleep(at_seconds)
+        return await stage.call(str(at_seconds), timeout_seconds=30, retries=2)
+
+    await stage.start(answer)
+    return await asyncio.gather(*map(call, (0, 31, 32, 38))), list(paid.values())
+
+
 async def other_model(stage):
     async def answer(request, _):
         return 503 if (await request.json())["model"] == "any" else 200
@@ -302,7 +320,7 @@ async def play(scene):
 if __name__ == "__main__":
     logging.getLogger().setLevel(logging.ERROR)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
-    scenes += (tight_limit, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
+    scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
     scenes += (recovers_unnoticed, clients_retry, other_model, long_outage)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -110,6 +110,10 @@ def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_
     assert failed_after_start <= 4
 
 
+def test_a_held_call_is_not_sent_with_too_little_of_its_timeout_left(seen):
+    assert seen["late"] == [[200] * 4, [1] * 4]
+
+
 @pytest.mark.parametrize(
     ("scene", "reason"),
     [
@@ -117,6 +121,7 @@ def test_a_tight_limit_rejects_runs_before_they_start_even_if_their_prompts_are_
         ("clients_retry", "client_timeout"),
         ("stateful", "not_repeatable"),
         ("short_hold", "half_of_timeout"),
+        ("late", "too_late"),
         ("dropped", "max_hold_header"),
         ("other_model", "other_model_works"),
     ],

@@ -77,6 +77,10 @@ class CallTimeout:
         """Whether a disconnect at this moment is due to the SDK's timeout."""
         return self.seconds is not None and time.monotonic() - self._heard_at >= _NEARLY * self.seconds
 
+    def needs_restart(self, answer_seconds: float) -> bool:
+        """Return whether a response that takes this long fits into the timeout, but not into the rest of it."""
+        return self.seconds is not None and 0 < self.seconds - answer_seconds < time.monotonic() - self._heard_at
+
     def restart(self) -> None:
         """Restart the timeout because a part of the response has arrived."""
         self._heard_at = time.monotonic()

@@ -48,6 +48,7 @@ PROBES_PER_OPEN_PERIOD: Final = 10
 _SPACING_SECONDS: Final = 4.0
 """Delay of a client's first retry after a 502 or 504, which only the client may repeat. Later ones wait twice that."""
 _POLL_SECONDS: Final = 0.25
+_ANSWER_DECAY: Final = 0.9
 
 
 class _Step(Enum):
@@ -68,6 +69,7 @@ class _Health:
         failed_in: The duration of the latest failed attempt.
         hang_seconds: The longest timeout with which a call would wait in vain as that one did, or 0 if it was quick.
         is_silent: Whether that attempt ended without a status.
+        answer_seconds: The longest time that a recent success took to begin its response.
     """
 
     route: Route
@@ -78,6 +80,7 @@ class _Health:
     failed_in: float = 0.0
     hang_seconds: float = 0.0
     is_silent: bool = False
+    answer_seconds: float = 0.0
 
 
 @dataclass(slots=True)
@@ -210,6 +213,11 @@ class Hold:
         is_overload = kind.refused_share >= OVERLOAD_SHARE and kind.recovers(now)
         return is_overload and self._status == 429 and now - self._throttled_since >= STUCK_SECONDS
 
+    @property
+    def is_late(self) -> bool:
+        """Whether the hold has left too little time. The provider would bill the call, and then the client's retry."""
+        return self.has_waited and self.timeout.needs_restart(self.health.answer_seconds)
+
     async def wait(self) -> bool:
         """Wait for the next attempt. Return False if the client should get the last 429 or the gate's refusal."""
         budget = self.health.budget
@@ -228,7 +236,9 @@ class Hold:
             budget.waiting.remove(self._turn)
             self._holds.waiting.remove(self)
         if step is _Step.SEND:
-            return True
+            if not self.is_late:
+                return True
+            self._end(HoldEnd.TOO_LATE)
         self._remember()
         return False
 
@@ -249,9 +259,11 @@ class Hold:
 
     def succeeded(self) -> None:
         """Record a successful attempt."""
-        self.health.budget.succeeded(ends_outage=self._is_probe)
+        now, health = time.monotonic(), self.health
+        health.budget.succeeded(ends_outage=self._is_probe)
+        health.answer_seconds = max(now - self._sent_at, _ANSWER_DECAY * health.answer_seconds)
         if self.applies:
-            self._kind.succeeded(time.monotonic(), self._throttled)
+            self._kind.succeeded(now, self._throttled)
 
     def timed_out(self, *, by_client: bool) -> None:
         """Record an attempt that its client or the gate has given up."""

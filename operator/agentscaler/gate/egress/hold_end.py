@@ -21,6 +21,7 @@ class HoldEnd(Enum):
     MAX_HOLD_HEADER = "The agent has limited the hold with the header X-Agentscaler-Max-Hold."
     HANDSHAKE = "The client of a WebSocket handshake waits only briefly."
     FIRST_ATTEMPT = "The agent gets the error of its first attempt, so that it can retry or fall back."
+    TOO_LATE = "The rest of the call's timeout is shorter than the model's recent response times."
 
     CLIENT_LEFT = "The client of the run has left, and may send the run again."
     CLIENT_TIMEOUT = "The run could no longer finish before its client gives up."

@@ -87,6 +87,8 @@ class ProviderCall:
                     return self._throttled
                 if self._hold.call.futile_by:
                     return refusal(503, "The call was held, and the client of its run does not wait for longer.", 1)
+                if self._hold.is_late:
+                    return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)
                 what = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
                 return self._error(503, what, is_silent=self._hold.health.is_silent)
             self._throttled = None
