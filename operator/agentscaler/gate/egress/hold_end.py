@@ -32,7 +32,7 @@ class HoldEnd(Enum):
 
     FLEX_TIER = "The provider expects clients of the flex tier to fall back."
     PARTIAL_LIMIT = "The rate limit does not concern other calls, whose runs need the workers."
-    LIMIT_NOT_PASSING = "No call has recently got through the rate limit."
+    LIMIT_NOT_PASSING = "No call has recently got through the rate limit. To fall back sooner, set spec.gate.neverHold."
     LIMIT_BLOCKS_QUEUE = "No call gets through the rate limit, and queued runs need the worker."
 
 
