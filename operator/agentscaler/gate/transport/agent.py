@@ -172,6 +172,7 @@ def upstream_headers(
         for name in peer_headers:
             headers.popall(name, None)
     else:
+        # There is no Via header, because some servers disable compression when they see one.
         came_by = headers.popall("X-Forwarded-For", [])
         headers["X-Forwarded-For"] = ", ".join([*came_by, request.remote or "unknown"])
         headers.setdefault("X-Forwarded-Proto", "http")
