@@ -133,7 +133,7 @@ class Operator:
         )
         self._permissions = Permissions(self._api, settings.namespaces, self._lease, settings.shards)
         self._watch = Watch(self._store, configuration, settings.namespaces)
-        self._collector = Collector(settings.servers, PRESETS)
+        self._collector = Collector(settings.servers, PRESETS, on_progress=self._telemetry.progressed)
         stack.push_async_callback(self._collector.close)
         self._records = Records()
         self._term: tuple[Loop, Targets] | None = None

@@ -230,6 +230,7 @@ class Loop:
             if self._scheduler.is_outdated(tracked):
                 continue
             tracked.task = self._start(self._in_turn(item, reading, history, now))
+            tracked.task.add_done_callback(lambda _: self._telemetry.progressed())
             tasks.append(tracked.task)
         return tasks
 

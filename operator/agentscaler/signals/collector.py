@@ -126,6 +126,7 @@ class Collector:
         servers: Servers by name. No other server is ever queried.
         presets: Framework presets by name.
         clock: Monotonic seconds, for schedules and backoff.
+        on_progress: Called when a shared query of a pass has ended, with any result.
 
     Attributes:
         last_tick_queries: Number of signal queries that the last `collect` sent, by server and preset.
@@ -137,10 +138,11 @@ class Collector:
         presets: Mapping[str, Preset],
         *,
         clock: Callable[[], float] = time.monotonic,
+        on_progress: Callable[[], None] = lambda: None,
     ) -> None:
         self._presets = presets
         self._clock = clock
-        self._endpoints = {name: Endpoint(server, clock) for name, server in servers.items()}
+        self._endpoints = {name: Endpoint(server, clock, on_progress) for name, server in servers.items()}
         self._quarantines = {name: Quarantine(each, clock) for name, each in self._endpoints.items()}
         self._sides = {name: SideQueries(each, self._quarantines[name]) for name, each in self._endpoints.items()}
         self._intervals = {

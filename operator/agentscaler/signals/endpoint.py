@@ -112,16 +112,20 @@ class Endpoint:
     Args:
         server: The server.
         clock: Monotonic seconds.
+        on_progress: Called when a shared query has ended, with any result. Only a pass causes those.
 
     Attributes:
         capabilities: The capabilities of the server, as far as `learn` has detected them.
     """
 
-    def __init__(self, server: Server, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, server: Server, clock: Callable[[], float], on_progress: Callable[[], None] = lambda: None
+    ) -> None:
         self.server = server
         self.capabilities = capabilities.ALL
         self.usage = Usage()
         self._clock = clock
+        self._on_progress = on_progress
         self._down: Backoff | None = None
         self._failing: dict[object, Backoff] = {}
         self._answered_at = self._failed_at = float("-inf")
@@ -264,7 +268,9 @@ class Endpoint:
         try:
             if isinstance(call, Owned):
                 return await (self._of_objects if isinstance(call, OfObject) else self._owned).run(call.owner, send)
-            return await asyncio.get_running_loop().run_in_executor(self._threads, send)
+            sent = asyncio.get_running_loop().run_in_executor(self._threads, send)
+            sent.add_done_callback(lambda _: self._on_progress())
+            return await sent
         except QueryError as error:
             return error
 

@@ -35,12 +35,12 @@ class RecordSource(Protocol):
 class Probes:
     """Liveness and readiness of the operator.
 
-    It is live while reconcile passes finish and resyncs are attempted: an unavailable API server is no reason to
-    restart. It is ready once the store has synced, for as long as it has the permissions and configuration that it
-    needs.
+    It is live while reconcile passes make progress and resyncs are attempted: neither overload nor an unavailable API
+    server is a reason to restart. It is ready once the store has synced, for as long as it has the permissions and
+    configuration that it needs.
 
     Args:
-        telemetry: Provides the time at which the last pass ended.
+        telemetry: Provides the times at which a pass last ended and last made progress.
         tick_seconds: Time between two passes.
         resync_seconds: Time between two resyncs.
         tried_at: Returns the monotonic time of the last resync, successful or not.
@@ -74,7 +74,8 @@ class Probes:
         if not self._telemetry.ticked_at:
             # No pass runs before the first LIST, which may wait a long time for the API server.
             return ""
-        return "The control loop has stopped." if now - self._telemetry.ticked_at > self._tick_timeout_seconds else ""
+        stalled_seconds = now - max(self._telemetry.ticked_at, self._telemetry.progressed_at)
+        return "The control loop has stopped." if stalled_seconds > self._tick_timeout_seconds else ""
 
     def unready(self) -> str:
         """Return the reason why the operator is not ready, or "" if it is ready."""

@@ -43,11 +43,13 @@ class Telemetry:
 
     Attributes:
         ticked_at: Monotonic time at which the last reconcile pass ended, or None before the first.
+        progressed_at: Monotonic time at which a pass last finished a shared query or an object.
     """
 
     def __init__(self, *, object_metrics: bool = False) -> None:
         self.registry = CollectorRegistry()
         self.ticked_at: float | None = None
+        self.progressed_at = float("-inf")
         for process_wide in (ProcessCollector, PlatformCollector, GCCollector):
             process_wide(registry=self.registry)
         build = Gauge(
@@ -125,6 +127,10 @@ class Telemetry:
         self._tick_seconds.observe(seconds)
         self._ticked_at.set_to_current_time()
         self.ticked_at = time.monotonic()
+
+    def progressed(self) -> None:
+        """Record a step of a reconcile pass. Work that no pass has started must not count: it would hide a hang."""
+        self.progressed_at = time.monotonic()
 
     def leads(self, *, is_leader: bool) -> None:
         """Record a change of leadership. A standby exports no object metrics and is not expected to run passes."""
