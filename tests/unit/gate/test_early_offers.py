@@ -55,12 +55,12 @@ class Gate:
             self.runtime, self.members, self.offers, self.tasks, self.scout, search_seconds=seconds, clock=self.clock
         )
 
-    def add(self, name: str, runs: int, *, conditional_offers: bool = True) -> Peer:
+    def add(self, name: str, runs: int) -> Peer:
         self.runs[name] = runs
         self.members.add(Address(name, 80), 0)
         peer = self.members.at(Address(name, 80))
         assert peer is not None
-        self.members.record(peer, Reply(name, conditional_offers=conditional_offers), self.clock())
+        self.members.record(peer, Reply(name), self.clock())
         return peer
 
     async def call(self, peer: Peer, call: Call, subject: str = "") -> Reply:
@@ -122,9 +122,7 @@ async def scouting(tmp_path: Path) -> AsyncIterator[Gate]:
         yield made
 
 
-async def test_no_offer_is_sent_without_peers_to_older_peers_or_below_the_preferred_number(gate: Gate) -> None:
-    assert await gate.place() == "self"
-    gate.add("older", 0, conditional_offers=False)
+async def test_no_offer_is_sent_without_peers_or_below_the_preferred_number(gate: Gate) -> None:
     assert await gate.place() == "self"
     gate.add("b", 0)
     gate.runtime.limiter.release()
@@ -216,6 +214,10 @@ def test_the_reply_of_an_older_gate_has_no_load(more: dict[str, object]) -> None
     assert reply == Reply("b", knows_sender=False, free=True, runs=None, conditional_offers=False)
 
 
+def test_a_reply_has_the_flag_that_released_gates_require_for_early_offers() -> None:
+    assert json.loads(Reply("b").encode())["conditional_offers"] is True
+
+
 async def test_the_scout_takes_new_runs_up_to_its_number_and_is_then_rarely_asked(scouting: Gate) -> None:
     assert [await scouting.place() for _ in range(SCOUT_RUNS + 20)] == ["b"] * SCOUT_RUNS + ["self"] * 20
     assert len(scouting.calls) == SCOUT_RUNS
@@ -279,11 +281,11 @@ def test_all_gates_choose_the_same_scout_and_it_changes_only_between_terms() -> 
     wall_clock, scouts = Clock(), []
     for own in "abcd":
         members = Members(own)
-        for name in sorted({*"abcd", "older"} - {own}, reverse=own in "ab"):
+        for name in sorted(set("abcd") - {own}, reverse=own in "ab"):
             members.add(Address(name, 80), 0)
             peer = members.at(Address(name, 80))
             assert peer is not None
-            members.record(peer, Reply(name, conditional_offers=name != "older"), 0)
+            members.record(peer, Reply(name), 0)
         scouts.append(Scout(members, lambda: 60, lambda: True, wall_clock=wall_clock))
     chosen: set[str | None] = set()
     for term in range(100):

@@ -149,7 +149,7 @@ class EarlyOffers:
         may_ask_again = now >= self._failed_at + MAX_PAUSE_SECONDS
 
         def may_have_room(peer: Peer) -> bool:
-            if not peer.conditional_offers or peer in self._late or not self._offers.is_healthy(peer):
+            if peer in self._late or not self._offers.is_healthy(peer):
                 return False
             if peer.free and peer.runs + self._open[peer] < preferred:
                 return True

@@ -66,7 +66,6 @@ class Peer:
         check_at: When the next hello is due.
         checked_at: When the last hello was sent.
         failures: Number of calls in a row that did not show it ready.
-        conditional_offers: Whether it accepts an offer only below the number of runs that the offer names.
         runs: The number of runs that it last reported.
         free: Whether it had a free worker then. A new gate is assumed to be idle.
         reported_at: When it last reported its runs.
@@ -84,7 +83,6 @@ class Peer:
     check_at: float = -math.inf
     checked_at: float = -math.inf
     failures: int = 0
-    conditional_offers: bool = False
     runs: int = 0
     free: bool = True
     reported_at: float = -math.inf
@@ -192,7 +190,6 @@ def _failed(peer: Peer, failure: Failure, now: float) -> None:
 
 
 def _note_load(peer: Peer, reply: Reply, now: float) -> None:
-    peer.conditional_offers = reply.conditional_offers
     if reply.runs is not None:
         peer.runs, peer.free, peer.reported_at = reply.runs, reply.free, now
     elif peer.state is not State.READY:  # it may have restarted

@@ -70,7 +70,7 @@ class Reply:
         free: Whether it has a free worker and no queue.
         runs: The number of its runs, including queued runs and reserved workers. None in the reply to a hello, and from
             older gates.
-        conditional_offers: Whether it reads the subject of an offer. Older gates do not.
+        conditional_offers: Always sent as true. Without it, gates of 0.3.0 would send this gate no early offers.
     """
 
     id: str

@@ -52,7 +52,7 @@ class Scout:
         if now < self._paused_until:
             return None
         self._absent_until = {gate: until for gate, until in self._absent_until.items() if now < until}
-        gates = [each.id for each in members.ready() if each.conditional_offers and not each.leaving]
+        gates = [each.id for each in members.ready() if not each.leaving]
         gates += [members.own_id] if self._accepting() else []
         term = math.floor(self._wall_clock() / self._term_seconds())
         present = (gate for gate in gates if gate not in self._absent_until)
