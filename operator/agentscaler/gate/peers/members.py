@@ -192,8 +192,6 @@ def _failed(peer: Peer, failure: Failure, now: float) -> None:
 def _note_load(peer: Peer, reply: Reply, now: float) -> None:
     if reply.runs is not None:
         peer.runs, peer.free, peer.reported_at = reply.runs, reply.free, now
-    elif peer.state is not State.READY:  # it may have restarted
-        peer.runs, peer.free = 0, True
 
 
 def _retry(peer: Peer, state: State, now: float) -> None:
