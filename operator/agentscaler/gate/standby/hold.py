@@ -44,7 +44,7 @@ class Hold:
     def __init__(self, max_requests: int) -> None:
         self.backends: Backends | None = None
         self.found: tuple[Address, ...] = ()
-        self.is_cut_off = self.is_dismissed = self._has_waited = False
+        self.is_cut_off = self.is_dismissed = False
         self.polled_at = time.monotonic()
         self._max_requests = max_requests
         self._requests = self._runs = 0
@@ -116,10 +116,9 @@ class Hold:
             self.backends, self.found = backends, ()
 
     def needs_lookup(self) -> bool:
-        """Return whether the operator's list has not been enough since the last call."""
-        has_waited, self._has_waited = self._has_waited, False
+        """Return whether the operator's list is not enough."""
         relies_on_dns = self.found and not (self.backends and self.backends.ready)
-        return has_waited or bool(self._requests or relies_on_dns or self.failure)
+        return bool(self._requests or relies_on_dns or self.failure)
 
     def expired(self) -> HoldError:
         """Record that a request has waited in vain, and return the error for its client."""
@@ -150,7 +149,7 @@ class Hold:
             displaced.turn.cancel()
         waiter = Waiter(time.monotonic(), asyncio.get_running_loop().create_future(), Admission(client=client))
         self._queue.add(waiter)
-        self._first, self._has_waited = self._first or description, True
+        self._first = self._first or description
         self._requests, self._runs = self._requests + 1, self._runs + is_run
         self.refresh()
         try:
