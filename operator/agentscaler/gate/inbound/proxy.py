@@ -23,6 +23,7 @@ from agentscaler.gate.inbound.upload import Upload
 from agentscaler.gate.peers.readiness import is_probe
 from agentscaler.gate.peers.sessions import Sessions, names_sse_session
 from agentscaler.gate.protocols.quiet import QuietRequests
+from agentscaler.gate.protocols.upgrade import is_websocket
 from agentscaler.gate.transport.agent import Agent
 from agentscaler.gate.transport.http import REFUSAL_STATUSES, Written, refusal
 from agentscaler.gate.transport.queued import watched_in_queue
@@ -85,8 +86,7 @@ class InboundProxy:
         """Classify a request, and track it while `serve` handles it. With `known_run`, it is a run in any case."""
         if request.method == standby_messages.CHECK_METHOD and request.path == standby_messages.CHECK_PATH:
             return web.Response(status=204, headers={standby_messages.CHECK_HEADER: "1"})
-        # Only WebSocket upgrades are honored. Clients that offer HTTP/2 accept an ordinary response too.
-        socket = request.headers.get("Upgrade", "").lower() == "websocket"
+        socket = is_websocket(request.headers)
         exchange = Exchange(request, RequestBody(request), socket, can_idle=socket)
         progress = exchange.progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         is_use = False

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from enum import Enum, auto
 from typing import Final
 
+from agentscaler.gate.protocols.upgrade import is_websocket
 from agentscaler_runtime import Runs
 from agentscaler_runtime.json_rpc import Message, is_mcp
 
@@ -55,7 +56,7 @@ class QuietRequests:
     def kind(self, method: str, path: str, headers: Mapping[str, str], messages: Sequence[Message]) -> Quiet | None:
         """Return why a request is quiet, or None if it is not."""
         is_ignored = self._ignored is not None and self._ignored.include(method, path, socket=True)
-        if method not in _READS or _is_socket(headers):
+        if method not in _READS or is_websocket(headers):
             listens = len(messages) == 1 and messages[0].method == "subscriptions/listen"
             return Quiet.OTHER if is_ignored or listens else None
         # Clients also send MCP's headers when they read the server's OAuth metadata.
@@ -65,14 +66,10 @@ class QuietRequests:
 
     def is_monitoring(self, method: str, path: str, headers: Mapping[str, str]) -> bool:
         """Return whether a request is a probe, a health check or a scrape."""
-        if method not in _READS or _is_socket(headers):
+        if method not in _READS or is_websocket(headers):
             return False
         is_check = path == "/metrics" or (path in self._probe_paths and _is_named_like_a_check(path))
         return is_check or headers.get("User-Agent", "").startswith(_MONITORS)
-
-
-def _is_socket(headers: Mapping[str, str]) -> bool:
-    return headers.get("Upgrade", "").lower() == "websocket"
 
 
 def _is_named_like_a_check(path: str) -> bool:

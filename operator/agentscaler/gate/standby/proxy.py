@@ -21,6 +21,7 @@ from agentscaler.gate.client_id import client_id
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.sessions import names_sse_session
 from agentscaler.gate.protocols.quiet import Quiet, QuietRequests
+from agentscaler.gate.protocols.upgrade import is_websocket
 from agentscaler.gate.standby.hold import Hold, HoldError
 from agentscaler.gate.standby_messages import CHECK_METHOD, CHECK_PATH, printable
 from agentscaler.gate.transport.address import Address
@@ -83,7 +84,7 @@ class StandbyProxy:
         if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):  # DNS can name a standby too.
             return web.Response(status=404)
         until, hold = time.monotonic() + self._max_hold_seconds, self._hold
-        body, socket = RequestBody(request), request.headers.get("Upgrade", "").lower() == "websocket"
+        body, socket = RequestBody(request), is_websocket(request.headers)
         selected = self._runs.include(request.method, request.path, socket=socket)
         messages = await body.messages(mcp=names_sse_session(request.raw_path)) if selected else ()
         quiet = self._quiet.kind(request.method, request.path, request.headers, messages)
