@@ -296,13 +296,10 @@ class Collector:
         self, request: SignalRequest, now: float, build: Callable[[Metrics, Dialect], list[Item]]
     ) -> tuple[dict[str, dict[str, float]], bool]:
         """Return the values of some rows by pod, and whether the in-flight gauge appears only with a first run."""
-        server, namespace, workload = request.server, request.namespace, request.workload
-        groups, _ = self._grouped([request], now)
-        if not groups:
+        if (query_plan := self._plan_alone(request)) is None:
             return {}, False
-        endpoint = self._endpoints[server]
-        scraped = replace(endpoint.server, scrape_interval_seconds=self._intervals[server].of(request))
-        query_plan = plan(scraped, self._presets[request.preset].metrics, [request], endpoint.capabilities)
+        endpoint = self._endpoints[request.server]
+        namespace, workload = request.key
         own = query_plan.own.get(request.overrides)
         metrics = own.metrics if own else query_plan.preset
         if (own is not None and own.error is not None) or not (rows := build(metrics, query_plan.dialect)):
@@ -324,15 +321,18 @@ class Collector:
 
     async def memory_by_pod(self, request: SignalRequest, at: float) -> dict[str, float]:
         """Return the lowest memory of each pod in the minute before `at`, in Unix seconds. Unknown pods are omitted."""
-        if not self._grouped([request], at)[0]:
+        if (query_plan := self._plan_alone(request)) is None:
             return {}
+        return await lowest_memory(self._endpoints[request.server], query_plan, request, at)
+
+    def _plan_alone(self, request: SignalRequest) -> Plan | None:
+        """Return the plan for the queries about one object's pods, or None if its server or preset is unknown."""
+        if request.server not in self._endpoints or request.preset not in self._presets:
+            return None
         endpoint, intervals = self._endpoints[request.server], self._intervals[request.server]
         scraped = replace(endpoint.server, scrape_interval_seconds=intervals.of(request))
         metrics = self._presets[request.preset].metrics
-        query_plan = plan(
-            scraped, metrics, [request], endpoint.capabilities, intervals.of_containers(request.namespace)
-        )
-        return await lowest_memory(endpoint, query_plan, request, at)
+        return plan(scraped, metrics, [request], endpoint.capabilities, intervals.of_containers(request.namespace))
 
     async def agent_names(self, request: SignalRequest, now: float) -> frozenset[str] | None:
         """Return the names of the application metrics that an object's pods export, or None if the query fails.

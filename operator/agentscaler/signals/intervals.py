@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
@@ -26,6 +25,7 @@ from agentscaler.signals.client.servers import DEFAULT_INTERVAL_SECONDS
 from agentscaler.signals.endpoint import Endpoint, instant
 from agentscaler.signals.evaluation.rows import MALFORMED, Key
 from agentscaler.signals.query import containers
+from agentscaler.signals.query.fair_share import in_turns
 from agentscaler.signals.query.plan import Overrides, with_overrides
 from agentscaler.signals.query.promql import OBJECT, Dialect, as_label
 from agentscaler.signals.query.request import SignalRequest, listed_pods
@@ -162,14 +162,8 @@ class ScrapeIntervals:
         for group in sorted(groups.values(), key=lambda members: min(due_at for due_at, _ in members)):
             namespaces = {request.namespace for due_at, request in group if due_at <= now}
             batches.append([request for _, request in group if request.namespace in namespaces])
-        turns: Counter[frozenset[str]] = Counter()
-
-        def turn(batch: Sequence[SignalRequest]) -> int:
-            owner = frozenset(request.namespace for request in batch)
-            turns[owner] += 1
-            return turns[owner]
-
-        return sorted(filter(None, batches), key=turn)[:MAX_MEASUREMENTS]
+        ordered = in_turns(filter(None, batches), lambda batch: frozenset(request.namespace for request in batch))
+        return ordered[:MAX_MEASUREMENTS]
 
     async def _measure_objects(self, batch: Sequence[SignalRequest], at: float, timeout_seconds: float) -> list[Task]:
         first, dialect = batch[0], replace(self._dialect(), pods=listed_pods(batch))

@@ -6,10 +6,10 @@ An object needs all of its queries. So the pass leaves out whole groups of objec
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
+from agentscaler.signals.query.fair_share import in_turns
 from agentscaler.signals.sender import Sender
 
 CONCURRENT_SENDERS: Final = 2
@@ -23,14 +23,8 @@ async def send_in_turns(senders: Iterable[Sender], is_over: Callable[[], bool]) 
         senders: The one that has waited longest is first. Namespaces with several senders take turns.
         is_over: Returns whether it is too late to start another.
     """
-    turns: Counter[str] = Counter()
     slots = asyncio.Semaphore(CONCURRENT_SENDERS)
     done: list[Sender] = []
-
-    def turn(sender: Sender) -> int:
-        namespace = sender.tick.requests[0].namespace
-        turns[namespace] += 1
-        return turns[namespace]
 
     async def send(sender: Sender) -> None:
         async with slots:
@@ -38,5 +32,5 @@ async def send_in_turns(senders: Iterable[Sender], is_over: Callable[[], bool]) 
                 await sender.send()
                 done.append(sender)
 
-    await asyncio.gather(*map(send, sorted(senders, key=turn)))
+    await asyncio.gather(*map(send, in_turns(senders, lambda sender: sender.tick.requests[0].namespace)))
     return done

@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Final
 
 from agentscaler.catalog.metrics import CohortMetrics, Metric
-from agentscaler.signals.query.promql import SIGNAL, Dialect, as_label, tagged, union
+from agentscaler.signals.query.promql import SIGNAL, Dialect, tagged, union
 from agentscaler.signals.query.templates import UP
 
 LEVEL: Final = "concurrency"
@@ -30,7 +30,7 @@ EXPORTING: Final = "cohortPods"
 @lru_cache(maxsize=32)  # Most passes have the same window, and building the text takes milliseconds.
 def increase(m: CohortMetrics, d: Dialect, seconds: int) -> str:
     """Build the query for the window of `seconds` that ends at the evaluation time. An increase of 0 has no row."""
-    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
+    pod = d.pod_labels
 
     def before(metric: Metric, keep: str) -> str:
         return d.merged(f"{d.select(metric)} offset {seconds}s", keep=keep)

@@ -11,7 +11,7 @@ from agentscaler.catalog.metrics import Metric
 from agentscaler.catalog.signals import CONTRACT
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.servers import Server
-from agentscaler.signals.query.promql import OBJECT, Dialect, as_label, one_of
+from agentscaler.signals.query.promql import OBJECT, Dialect, one_of
 
 ANY: Final = ("container", "~.+")
 """The matcher that excludes the series for a whole pod."""
@@ -93,7 +93,7 @@ def of_pods(
         read: Builds the expression for one metric.
         within: Aggregation over the series of one container.
     """
-    pod = f"{as_label(d.server.namespace_label)},{as_label(d.server.pod_label)}"
+    pod = d.pod_labels
     vectors = []
     for metric in metrics:
         vectors += [

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 from typing import TypeVar
 
 T = TypeVar("T", bound=Hashable)
+W = TypeVar("W")
 
 
 def fair_share(claims: Iterable[tuple[str, T]], slots: int) -> list[T]:
@@ -31,3 +32,15 @@ def fair_share(claims: Iterable[tuple[str, T]], slots: int) -> list[T]:
         chosen.append(best)
         served.update(users[best].keys())
     return chosen
+
+
+def in_turns(work: Iterable[W], owner_of: Callable[[W], Hashable]) -> list[W]:
+    """Order work so that every owner has a turn before any has its next. Within a round, the order is kept."""
+    turns: Counter[Hashable] = Counter()
+
+    def turn(item: W) -> int:
+        owner = owner_of(item)
+        turns[owner] += 1
+        return turns[owner]
+
+    return sorted(work, key=turn)

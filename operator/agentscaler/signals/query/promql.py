@@ -121,6 +121,11 @@ class Dialect:
         """The staleness limit for memory. cAdvisor's series have lagging timestamps and no staleness markers."""
         return max(3.0 * self.server.interval_seconds, 3.0 * self.kubelet_interval_seconds, 60.0)
 
+    @property
+    def pod_labels(self) -> str:
+        """The list of the labels that identify a pod."""
+        return f"{as_label(self.server.namespace_label)},{as_label(self.server.pod_label)}"
+
     def container_window(self, seconds: int) -> int:
         """Return the window to use instead of `seconds` for a rate of container metrics."""
         return rate_window(seconds, max(self.server.interval_seconds, self.kubelet_interval_seconds))
@@ -192,7 +197,7 @@ class Dialect:
         """Aggregate as `per_pod` does, but without the object's label, which is costly to add to many series."""
         kept = f",{keep}" if keep else ""
         targets = ",".join(as_label(label) for label in self.server.scrape_labels)
-        pod = f"{as_label(self.server.namespace_label)},{as_label(self.server.pod_label)}"
+        pod = self.pod_labels
         return f"{across} by ({pod},agent_deployment{kept})(sum by ({pod},agent_deployment,{targets}{kept})({vector}))"
 
     def with_object(self, vector: str) -> str:
