@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from agentscaler.gate.egress.hold_end import HoldEnd
+from agentscaler.gate.protocols.upgrade import is_websocket
 from agentscaler_runtime.deadline import Deadline, earliest
 
 HOLD_SECONDS: Final = 60.0
@@ -59,7 +60,7 @@ class CallTimeout:
             Deadline(now + (self.seconds or math.inf) / 2, HoldEnd.HALF_OF_TIMEOUT),
             Deadline(now + max_hold_seconds, HoldEnd.MAX_HOLD),
         ]
-        if headers.get("Upgrade", "").lower() == "websocket":
+        if is_websocket(headers):
             limits.append(Deadline(now + HANDSHAKE_SECONDS, HoldEnd.HANDSHAKE))
         self.limit = earliest(limits)
         if self.sdk_may_retry:

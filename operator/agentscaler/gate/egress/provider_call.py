@@ -31,6 +31,7 @@ from agentscaler.gate.egress.recipient import Recipient
 from agentscaler.gate.egress.socket_responses import SocketResponses
 from agentscaler.gate.egress.token_usage import RealtimeUsage, TokenUsage
 from agentscaler.gate.egress.upstream import Upstream
+from agentscaler.gate.protocols.upgrade import is_websocket
 from agentscaler.gate.transport.http import ProxiedResponse, Written, end_to_end, reason, refusal
 from agentscaler.gate.transport.tunnel import tunnel
 from agentscaler.gate.work.tracker import Work
@@ -135,7 +136,7 @@ class ProviderCall:
         for name in ("Host", "Expect", MAX_HOLD_HEADER):
             headers.popall(name, None)
         headers["Accept-Encoding"] = "identity"  # tokens cannot be counted in a compressed response
-        socket = request.headers.get("Upgrade", "").lower() == "websocket"
+        socket = is_websocket(request.headers)
         if socket:
             headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
             headers.popall("Sec-WebSocket-Extensions", None)  # the same holds for compressed frames
