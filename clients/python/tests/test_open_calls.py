@@ -5,11 +5,15 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
+import pytest
 from prometheus_client import CollectorRegistry
 
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.open_calls import WARM_UP_SECONDS, OpenCalls
 from agentscaler_runtime.transport import Transport
+
+REMOTE = "127.0.0.2"
+"""An address of this machine that is not a usual name for the agent's own pod."""
 
 
 class Sampled:
@@ -32,7 +36,7 @@ def test_time_counts_at_the_level_of_the_pod_after_the_warm_up() -> None:
     pod = Sampled()
     assert pod.spend(WARM_UP_SECONDS, 7, 4) == []
     assert pod.spend(2, 7, 4) == [("8", 14), ("8", 8)]
-    assert pod.spend(5, 0, 4) == [("8", 14), ("8", 8)]
+    assert pod.spend(5, 0, 0) == [("8", 14), ("8", 8)]
     assert pod.spend(1, 2, 0, elsewhere=500) == [("8", 14), ("128", 2), ("8", 8), ("128", 0)]
 
 
@@ -54,26 +58,50 @@ def test_an_agent_counts_nothing_around_a_blocked_event_loop() -> None:
     assert [pod.spend(0.25, 1, 1) for _ in range(64)][-1] == [("1", 1), ("1", 1)]
 
 
-async def test_only_the_calls_of_runs_count(tmp_path: Path) -> None:
-    async with Runtime(settings_directory=tmp_path) as runtime, runtime.provider("outside").call():
-        async with runtime.run(), runtime.provider("inside").call():
-            assert runtime.metrics.open_calls.count() == 1
-        async with runtime.provider("afterwards").call():
-            assert runtime.metrics.open_calls.count() == 0
+@pytest.mark.parametrize("runs", [1, 4, 16])
+def test_the_calls_of_background_loops_are_deducted(runs: int) -> None:
+    pod, loops = Sampled(), [6, 0] * 100
+    for calls in loops:
+        pod.spend(1, 0, calls)
+    series = [pod.spend(1, runs, calls + runs * (second % 4 == 0)) for second, calls in enumerate(loops)]
+    (_, run_seconds), (_, call_seconds) = series[-1]
+    assert call_seconds / run_seconds == pytest.approx(0.25, abs=0.07)
+
+
+def test_a_batch_at_startup_is_not_deducted_from_a_pod_that_is_never_idle_again() -> None:
+    pod = Sampled()
+    pod.spend(10, 0, 20)
+    assert [pod.spend(1, 4, 3) for _ in range(60)][-1] == [("4", 40), ("4", 30)]
+
+
+async def test_only_the_calls_of_runs_that_leave_the_pod_count(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime:
+        calls = runtime.metrics.open_calls
+        with calls.call(REMOTE):
+            async with runtime.run():
+                with calls.call(REMOTE), calls.call("localhost"):
+                    assert calls.count() == 1
+            with calls.call(REMOTE):
+                assert calls.count() == 0
+
+
+async def test_a_block_around_a_call_does_not_count_because_it_may_wait_for_a_thread(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime, runtime.run(), runtime.provider("model").call():
+        assert runtime.metrics.open_calls.count() == 0
 
 
 async def test_the_later_messages_of_a_websocket_count(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path) as runtime, AsyncExitStack() as worker:
         await worker.enter_async_context(runtime.run())
         await asyncio.create_task(worker.aclose())  # as the middleware does when the socket falls idle
-        async with runtime.provider("model").call():
+        with runtime.metrics.open_calls.call(REMOTE):
             assert runtime.metrics.open_calls.count() == 1
 
 
 async def test_a_call_that_waits_for_a_connection_is_not_open(tmp_path: Path) -> None:
     accepted: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
-    server = await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1")
-    url, pool = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", httpx.Limits(max_connections=2)
+    server = await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), REMOTE)
+    url, pool = f"http://{REMOTE}:{server.sockets[0].getsockname()[1]}", httpx.Limits(max_connections=2)
     async with server, Runtime(settings_directory=tmp_path) as runtime, runtime.run():
         transport = Transport(runtime, httpx.AsyncHTTPTransport(limits=pool))
         calls = [asyncio.create_task(transport.handle_async_request(httpx.Request("GET", url))) for _ in range(3)]

@@ -25,7 +25,7 @@ _MIN_SECONDS: Final = 3
 """So are the open calls of a shorter time."""
 _UNSEEN: Final = (
     "no provider calls are seen, so the capacity is measured from run times, which takes longer; "
-    "list the agent's model provider in spec.gate.providers"
+    "list the agent's model provider in spec.gate.providers, or set spec.tuning.workers.initial"
 )
 _BAR_PER_UNIT, _MAX_BAR = 8, 40
 _CEILINGS: Final = {

@@ -34,6 +34,7 @@ from agentscaler.gate.transport.http import keep_header_bytes, keep_requests_out
 from agentscaler.gate.transport.port import Port
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
+from agentscaler_runtime.open_calls import OWN_POD
 
 if TYPE_CHECKING:
     from agentscaler.gate.egress.cache.request import Scope
@@ -152,7 +153,6 @@ class _Gate:
     async def start_inbound(self, agent: Agent, address: Address) -> tuple[Inbound, Group | None]:
         options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
         await stack.enter_async_context(agent)
-        runtime.metrics.open_calls.count = self.work.background.calls_of_runs
         runtime.metrics.open_calls.is_up = lambda: agent.listens
         await stack.enter_async_context(bypass.watched(options.agent, registry))
         identity = ascii((address, options.agent, options.peers, options.settings_dir))
@@ -216,6 +216,8 @@ class _Gate:
         self.stack.callback(asyncio.create_task(self.provider_wait.enforce()).cancel)
         self.budget.include(lambda: egress.buffered_bytes)
         self.work.background.export(self.runtime.metrics.registry)
+        if OWN_POD.isdisjoint(url.host for url in providers.values()):
+            self.runtime.metrics.open_calls.count = self.work.open_calls
         await self.stack.enter_async_context(
             Port(self.work.counting_calls(egress.handle), address, self.budget, EGRESS)
         )

@@ -6,7 +6,7 @@ A run that waits inside the agent has no open call, so these counters show a pod
 import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager
+from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import Final
 
@@ -19,9 +19,36 @@ WARM_UP_SECONDS: Final = 60.0
 BLOCKED_SECONDS, RECOVERY_SECONDS = 0.5, 15.0
 """After a longer gap between samples than the first time, nothing is counted for the second. While the event loop is
 blocked, a call that has long been answered still seems open."""
+BACKGROUND_SECONDS: Final = 30.0
+"""The background calls are a mean over this much time without runs."""
+OWN_POD: Final = frozenset({"localhost", "127.0.0.1", "::1"})
+"""A model server at one of these hosts is part of the pod. Runs wait for it with open calls, which show no progress."""
 
 is_in_run: ContextVar[bool] = ContextVar("is_in_run", default=False)
 """Whether a run has started the current task. The handler of a WebSocket keeps this for its later messages."""
+
+
+class _Background:
+    """The calls that an agent keeps open without any run. On top of a few runs, they would look like a ceiling."""
+
+    def __init__(self) -> None:
+        self._calls = 0.0
+        self._measured_seconds = 0.0
+        self._missing_seconds = 0.0
+
+    def measure(self, calls: int, seconds: float) -> None:
+        """Take in a time without runs."""
+        self._measured_seconds = min(self._measured_seconds, BACKGROUND_SECONDS) + seconds
+        self._calls += (calls - self._calls) * seconds / (self._measured_seconds or 1.0)
+        self._missing_seconds = 0.0
+
+    def excess_seconds(self, calls: int, seconds: float) -> float:
+        """Return the call time beyond the background. A counter cannot fall, so a shortfall is deducted later."""
+        excess = (calls - self._calls) * seconds - self._missing_seconds
+        self._missing_seconds = max(-excess, 0.0)
+        if self._missing_seconds > self._calls * BACKGROUND_SECONDS / 2:  # the background work has ended
+            self._calls = self._missing_seconds = 0.0
+        return max(excess, 0.0)
 
 
 class OpenCalls:
@@ -32,7 +59,7 @@ class OpenCalls:
         clock: A monotonic clock, in seconds.
 
     Attributes:
-        count: Returns the open calls of the runs. A proxy replaces it.
+        count: Returns the open calls that runs have started. A proxy replaces it, and returns all calls.
         is_up: Returns whether the agent is running. A proxy replaces it.
         is_proxy: Whether the runs execute in another process.
     """
@@ -46,6 +73,7 @@ class OpenCalls:
         self._sampled_at = 0.0
         self._warm_at: float | None = None
         self._has_called = False
+        self._background = _Background()
         self._run_seconds, self._call_seconds = (
             Counter(name, f"{meaning}, by the number of runs in the pod.", ["concurrency"], registry=registry)
             for name, meaning in (
@@ -54,32 +82,39 @@ class OpenCalls:
             )
         )
 
-    def call(self) -> AbstractContextManager[None]:
-        """Track a call of the current task for the duration of the context."""
-        return self._adding(int(is_in_run.get()))
-
-    def unsent(self) -> AbstractContextManager[None]:
-        """Leave that call out while it waits inside the agent, as for a pooled connection."""
-        return self._adding(-is_in_run.get())
-
     @contextmanager
-    def _adding(self, calls: int) -> Iterator[None]:
+    def call(self, host: str) -> Iterator[None]:
+        """Count a call of the current task as open for the duration of the context."""
+        calls = int(is_in_run.get() and host not in OWN_POD)
         self._calls += calls
         try:
             yield
         finally:
             self._calls -= calls
 
-    def sample(self, runs: int, running_elsewhere: int = 0) -> None:
-        """Count the time since the last sample. `running_elsewhere` counts the runs of the pod's other processes."""
+    def sample(self, runs: int, running_elsewhere: int = 0, *, has_quick_request: bool = False) -> None:
+        """Count the time since the last sample.
+
+        Args:
+            runs: The runs of this process.
+            running_elsewhere: The runs of the pod's other processes.
+            has_quick_request: Whether one is passing. Its calls cannot be told from others, so the time is left out.
+        """
         now, calls = self._clock(), self.count()
         seconds, self._sampled_at = now - self._sampled_at, now
         if self._warm_at is None or not self.is_up():
             self._warm_at = now + WARM_UP_SECONDS
-        elif seconds > BLOCKED_SECONDS and not self.is_proxy:
+            return
+        if seconds > BLOCKED_SECONDS and not self.is_proxy:
             self._warm_at = max(self._warm_at, now + RECOVERY_SECONDS)
         self._has_called |= calls > 0
-        if runs and self._has_called and now > self._warm_at:
+        if has_quick_request:
+            return
+        if not runs:
+            self._background.measure(calls, seconds)
+            return
+        call_seconds = self._background.excess_seconds(calls, seconds)
+        if self._has_called and now > self._warm_at:
             level = LEVELS[bisect_left(LEVELS, min(runs + running_elsewhere, LEVELS[-1]))]
             self._run_seconds.labels(level).inc(runs * seconds)
-            self._call_seconds.labels(level).inc(calls * seconds)
+            self._call_seconds.labels(level).inc(call_seconds)

@@ -149,7 +149,7 @@ class Provider:
         """
         route = self._routes.get(self.name, target)
         earlier = history or CallHistory()
-        with route.in_use(), self._metrics.open_calls.call():
+        with route.in_use():
             epoch = await self._admit(route, earlier, hold_seconds)
             try:
                 async with self._attempt(route, earlier, epoch) as call:

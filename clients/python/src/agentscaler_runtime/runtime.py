@@ -465,8 +465,8 @@ class Runtime:
         running = self._limiter.running + self._running_elsewhere
         self._gate.measure(running)
         self._limiter.tick()
-        # The calls of a quick request cannot be told from those of runs, so the time in which one passes is left out.
-        self.metrics.open_calls.sample(0 if self._limiter.lane.is_passing else self.running, self._running_elsewhere)
+        is_passing = self._limiter.lane.is_passing
+        self.metrics.open_calls.sample(self.running, self._running_elsewhere, has_quick_request=is_passing)
         self.metrics.refresh()
         self.metrics.share_cohorts()
         shut_since = self._gate.shut_since

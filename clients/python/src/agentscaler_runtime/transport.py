@@ -5,7 +5,7 @@ Each host is treated as a separate provider, with one circuit breaker for each m
 
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, ExitStack, suppress
+from contextlib import AsyncExitStack, suppress
 from functools import cache
 from importlib import import_module
 from types import ModuleType
@@ -56,11 +56,12 @@ class Transport:
         )
         async with AsyncExitStack() as stack:
             try:
-                call = await stack.enter_async_context(admission)
+                with self._runtime.metrics.open_calls.call(request.url.host):  # a held call is open
+                    call = await stack.enter_async_context(admission)
             except CircuitOpenError as error:
                 headers = {"retry-after": str(math.ceil(error.retry_after_seconds)), "x-should-retry": "false"}
                 return library.Response(503, headers=headers, json={"error": {"message": str(error)}})
-            response = await self._send(request)
+            response = await self._send(request, stack)
             received = bytearray()
             if response.status_code == 429:  # only the body distinguishes a rate limit from an exhausted quota
                 call.status = 429
@@ -72,19 +73,20 @@ class Transport:
             )
             return response
 
-    async def _send(self, request: Any) -> Any:
+    async def _send(self, request: Any, call: AsyncExitStack) -> Any:
         """Send a request. The library's first trace event shows that it has stopped waiting for a connection."""
-        extensions = request.extensions
+        extensions, is_sent = request.extensions, False
 
         async def trace(event: str, info: object) -> None:
-            waiting.close()
+            nonlocal is_sent
+            if not is_sent:
+                is_sent = True
+                call.enter_context(self._runtime.metrics.open_calls.call(request.url.host))
             if (theirs := extensions.get("trace")) is not None:
                 await theirs(event, info)
 
-        with ExitStack() as waiting:
-            waiting.enter_context(self._runtime.metrics.open_calls.unsent())
-            request.extensions = {**extensions, "trace": trace}
-            return await self._inner.handle_async_request(request)
+        request.extensions = {**extensions, "trace": trace}
+        return await self._inner.handle_async_request(request)
 
     async def aclose(self) -> None:
         """Close the connections."""

@@ -72,10 +72,6 @@ class BackgroundRuns:
             peaks.popleft()
         return peaks[0][1]
 
-    def calls_of_runs(self) -> int:
-        """Return the open calls that may belong to a run in flight."""
-        return len(self._calls) - self._unexplained_calls()
-
     def _unexplained_calls(self) -> int:
         if not self._running():
             return len(self._calls)

@@ -13,6 +13,7 @@ from aiohttp import web
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
 from agentscaler.gate.protocols.polling import PollingSessions
+from agentscaler.gate.protocols.upgrade import is_websocket
 from agentscaler.gate.transport.http import REFUSAL_STATUSES
 from agentscaler.gate.work.background import BackgroundRuns
 from agentscaler.gate.work.patience import Patience
@@ -220,7 +221,7 @@ class Work:
         """Wrap the handler of the egress proxy, so that provider calls outside of runs count as work."""
 
         async def handle(request: web.BaseRequest) -> web.StreamResponse:
-            if "websocket" in request.headers.get("Upgrade", "").lower():
+            if is_websocket(request.headers):
                 return await handler(request)  # it can stay open for the life of the agent
             with self.provider_call():
                 response = await handler(request)
@@ -243,6 +244,10 @@ class Work:
             self._call_ended_at = self.clock()
             if outside:
                 self._background_at = self._call_ended_at
+
+    def open_calls(self) -> int:
+        """Return the provider calls in flight, including those that the gate holds."""
+        return self._calls
 
     def _waited_seconds(self, run: object) -> float:
         """Return the time since a request arrived, including its time in the queue."""
