@@ -71,8 +71,10 @@ class Agent:
     counts_cohorts: bool = True
     calling: float = 0.0
     """Share of its time in which a run that makes progress has a provider call open; 0 if the calls are unseen."""
+    tool_slowdown: float = 1.0
+    """Factor by which the tools between those calls take longer than usual."""
     waits_in_calls: bool = False
-    """Whether the pool is one of connections to the provider, so that a waiting run has an open call."""
+    """Whether a run that waits for the pool has an open call."""
 
 
 @dataclass(slots=True, eq=False)
@@ -301,7 +303,8 @@ class Service:
             sums[1] += progress * sum(run.remaining / STEP_SECONDS % 1 < agent.calling for run in runs[:busy])
             sums[1] += self.step * (len(runs) - busy) * agent.waits_in_calls
         for run in runs[:busy]:
-            run.remaining -= progress
+            is_in_tool = run.remaining / STEP_SECONDS % 1 >= agent.calling
+            run.remaining -= progress / (agent.tool_slowdown if is_in_tool else 1.0)
         rest, counters = self.step / 2, self._counters
         pod.abandoned = [run for run in pod.abandoned if run.remaining > rest]
         for run in [run for run in pod.running if run.remaining <= rest or self._timed_out(run)]:

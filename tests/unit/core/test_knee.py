@@ -21,7 +21,7 @@ def after(calls, levels=RUNS, old=None, passes=4):
     found = old or Knee()
     for level in levels:
         for _ in range(passes):
-            found = knee.update(found, (CallLevel(level, 15 * RUNS[level], 15 * calls(RUNS[level])),), 0.99)
+            found = knee.update(found, (CallLevel(level, 15 * RUNS[level], 15 * calls(RUNS[level])),), 15)
     return found
 
 
@@ -91,6 +91,15 @@ def test_a_ceiling_holds_back_no_run_because_a_slow_tool_looks_the_same():
     full = service(0, 0.1, pool=6).run(400)
     assert full.state.capacity.knee.ceiling
     assert full.workers >= 64
+
+
+@pytest.mark.parametrize("seed", seed_cases(3))
+def test_the_ceiling_of_a_slow_tool_ends_with_it(seed):
+    slow = service(seed, 0.25, seconds=23, sigma=0.3, calling=0.7).run(400)
+    slow.agent.tool_slowdown = 30
+    assert any(each.state.capacity.knee.ceiling for _, each in slow.run(400).decisions)
+    slow.agent.tool_slowdown = 1
+    assert slow.run(600).state.capacity.knee.ceiling is None
 
 
 def test_a_ceiling_ends_if_a_release_hides_the_calls():

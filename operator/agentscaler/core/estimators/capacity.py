@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from enum import StrEnum
 from itertools import repeat
-from math import ceil, exp, inf
+from math import ceil, inf
 from typing import NamedTuple
 
 from agentscaler.core.estimators import cohorts, curve, fullness, knee, proof, provider
@@ -34,8 +34,6 @@ BURST_FACTOR = 4
 A burst would otherwise overflow the queue of an agent that has room for it."""
 PAUSE_HORIZONS, PAUSE_GROWTH, MAX_PAUSE_SECONDS = 4.0, 3.0, 6 * 3600.0
 """Exploration stops for this many horizons when it confirms a ceiling or runs fail. Each further pause is longer."""
-CALLS_SECONDS, MIXED_CALLS_SECONDS = 900.0, 20.0
-"""The evidence from open calls fades over the first time, or over the second while it may come from old pods."""
 FAILED_RUNS = 1.5
 """Exploration stops if this many runs fail in the metrics window, beyond twice the usual share."""
 
@@ -218,8 +216,7 @@ def _with_calls(ctx: DecisionContext, old: Capacity) -> Capacity:
     if provider.is_failing(ctx) or not (ctx.observation.calls or (running and old.knee.runs)):
         return old
     is_mixed = ctx.now < old.mixed_until + 2 * WARM_UP_SECONDS
-    keep = exp(-ctx.elapsed / (MIXED_CALLS_SECONDS if is_mixed else CALLS_SECONDS))
-    new = knee.update(old.knee, ctx.observation.calls, keep)
+    new = knee.update(old.knee, ctx.observation.calls, ctx.elapsed, is_mixed=is_mixed)
     # Pods whose calls are no longer seen could never disprove a ceiling.
     is_lost = running > new.runs and not is_mixed and not knee.has_calls(new)
     return replace(old, knee=replace(new, runs=0, ceiling=None) if is_lost else new)

@@ -31,6 +31,9 @@ USUAL_CALLS_PER_RUN, USUAL_SPREAD = 0.5, 0.8
 """A prior for a burst that skips the low levels: the median and the spread of the logarithm. It is never certain."""
 LEVEL_SECONDS = 240.0
 """New evidence for a level replaces the old over this many pod-seconds."""
+EVIDENCE_SECONDS, WAITING_SECONDS, MIXED_SECONDS = 900.0, 60.0, 20.0
+"""Evidence fades over the first time. Above a ceiling, it fades over the second once pods are emptier: runs may only
+have been in a slow tool, and no new evidence would replace it. The third applies while it may come from old pods."""
 NOISE_WINDOWS, CORRELATED_WINDOWS = 100.0, 3.0
 """The noise is a mean over the first number of passes. A long tool wait spans about the second number."""
 RUN_SPREAD, DRIFT, UNSTEADY_DRIFT = 0.15, 0.05, 0.15
@@ -47,9 +50,10 @@ class _Point(NamedTuple):
     log_calls: float
 
 
-def update(old: Knee, new: tuple[CallLevel, ...], keep: float) -> Knee:
-    """Return the estimate after the counters have grown by `new`. Earlier evidence keeps a share of its weight."""
-    knee = replace(_with_noise(old, new), levels=_added(old.levels, new, keep), is_suspected=False, is_certain=False)
+def update(old: Knee, new: tuple[CallLevel, ...], seconds: float, *, is_mixed: bool = False) -> Knee:
+    """Return the estimate after the counters have grown by `new` in this time."""
+    levels = _added(old, new, seconds, MIXED_SECONDS if is_mixed else EVIDENCE_SECONDS)
+    knee = replace(_with_noise(old, new), levels=levels, is_suspected=False, is_certain=False)
     return _judged(knee) if has_calls(knee) else knee
 
 
@@ -91,12 +95,14 @@ def _with_noise(old: Knee, new: tuple[CallLevel, ...]) -> Knee:
     return replace(old, noise_seconds=old.noise_seconds + (noise - old.noise_seconds) / windows, noise_windows=windows)
 
 
-def _added(old: tuple[CallLevel, ...], new: tuple[CallLevel, ...], keep: float) -> tuple[CallLevel, ...]:
+def _added(old: Knee, new: tuple[CallLevel, ...], seconds: float, memory: float) -> tuple[CallLevel, ...]:
     """Return the sums of each level, without those that amount to less than half a second."""
-    before, added, levels = {x.concurrency: x for x in old}, {x.concurrency: x for x in new}, []
+    before, added, levels = {x.concurrency: x for x in old.levels}, {x.concurrency: x for x in new}, []
+    reached = max([old.runs, *added])
     for level in sorted(_RUNS.keys() & (before | added)):
         was, now = (each.get(level, CallLevel(level, 0.0, 0.0)) for each in (before, added))
-        weight = keep * exp(-now.run_seconds / _RUNS[level] / LEVEL_SECONDS)
+        fading = min(memory, WAITING_SECONDS) if level > reached else memory
+        weight = exp(-seconds / fading - now.run_seconds / _RUNS[level] / LEVEL_SECONDS)
         runs, calls = weight * was.run_seconds + now.run_seconds, weight * was.call_seconds + now.call_seconds
         if runs >= level / 2:
             levels.append(CallLevel(level, runs, max(calls, 0.0)))
