@@ -459,10 +459,9 @@ class Collector:
         until = inf if on_late is None else self._clock() + PASS_TIMEOUTS * endpoint.server.timeout_seconds
         awaited = sorted((each for each in groups if not each.is_quarantined), key=queried_at)
         shared = await send_in_turns(awaited, lambda: self._clock() > until)
-        patience_seconds = None if on_late is None else PATIENCE_SECONDS
         counted: dict[str, Counted] = {}
 
-        async def count(tick: Tick) -> None:
+        async def count(tick: Tick, patience_seconds: float | None) -> None:
             countable, sides = tick.countable(with_cohort), self._sides[key[0]]
             counted.update(
                 await self._cohorts.read(sides, tick.plan, countable, now=now, patience_seconds=patience_seconds)
@@ -470,10 +469,10 @@ class Collector:
 
         async def send_alone(sender: Sender) -> None:
             await sender.send()
-            await count(sender.tick)
+            await count(sender.tick, None)  # only its own objects wait
 
         # Cohorts are read last, so that they never take a connection from a signal.
-        await asyncio.gather(*(count(sender.tick) for sender in shared))
+        await asyncio.gather(*(count(sender.tick, None if on_late is None else PATIENCE_SECONDS) for sender in shared))
         leaving = await departures if departures is not None else {}
         observations: dict[str, Observation] = {}
         late: list[Late] = []

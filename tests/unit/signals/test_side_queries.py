@@ -3,6 +3,7 @@
 import asyncio
 import re
 import threading
+import time
 from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
@@ -99,6 +100,19 @@ async def test_pass_does_not_wait_for_that_namespace_again_and_it_returns_later(
     assert (await rig.observe(NAMES, REFRESH_SECONDS))[HEAVY].counts_cohorts
     await rig.observe(NAMES, REMEMBERED_SECONDS)
     assert len(rig.sent) == 3
+
+
+async def test_a_quarantined_namespace_gets_its_cohorts_although_no_pass_waits_for_them(rig: Rig, monkeypatch) -> None:
+    def slow(_client, promql: str, *_: float) -> QueryResponse:
+        time.sleep(0.05 if COHORT in promql else 0)
+        return rig.instant(promql)
+
+    await rig.observe(NAMES)
+    rig.failing, late = "nothing", []
+    monkeypatch.setattr("agentscaler.signals.collector.PATIENCE_SECONDS", 0)
+    monkeypatch.setattr(PrometheusClient, "instant", slow)
+    await rig.observe(NAMES, on_late=late.append)
+    assert (await late[0].observations)[HEAVY].counts_cohorts
 
 
 async def test_query_that_fails_for_all_namespaces_is_searched_only_once_a_minute(rig: Rig) -> None:
