@@ -9,11 +9,10 @@ import pytest
 from prometheus_client import CollectorRegistry
 
 from agentscaler_runtime import Runtime
-from agentscaler_runtime.open_calls import WARM_UP_SECONDS, OpenCalls
+from agentscaler_runtime.open_calls import WARM_UP_SECONDS, OpenCalls, is_in_pod
 from agentscaler_runtime.transport import Transport
 
-REMOTE = "127.0.0.2"
-"""An address of this machine that is not a usual name for the agent's own pod."""
+REMOTE = "provider.example"
 
 
 class Sampled:
@@ -74,6 +73,11 @@ def test_a_batch_at_startup_is_not_deducted_from_a_pod_that_is_never_idle_again(
     assert [pod.spend(1, 4, 3) for _ in range(60)][-1] == [("4", 40), ("4", 30)]
 
 
+def test_every_address_of_the_pod_is_recognized() -> None:
+    assert all(map(is_in_pod, ["localhost", "127.0.0.1", "127.0.0.2", "0.0.0.0"]))
+    assert not any(map(is_in_pod, [REMOTE, "203.0.113.77", "2001:db8::77"]))
+
+
 async def test_only_the_calls_of_runs_that_leave_the_pod_count(tmp_path: Path) -> None:
     async with Runtime(settings_directory=tmp_path) as runtime:
         calls = runtime.metrics.open_calls
@@ -98,10 +102,11 @@ async def test_the_later_messages_of_a_websocket_count(tmp_path: Path) -> None:
             assert runtime.metrics.open_calls.count() == 1
 
 
-async def test_a_call_that_waits_for_a_connection_is_not_open(tmp_path: Path) -> None:
+async def test_a_call_that_waits_for_a_connection_is_not_open(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("agentscaler_runtime.open_calls.is_in_pod", lambda _: False)
     accepted: asyncio.Queue[asyncio.StreamWriter] = asyncio.Queue()
-    server = await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), REMOTE)
-    url, pool = f"http://{REMOTE}:{server.sockets[0].getsockname()[1]}", httpx.Limits(max_connections=2)
+    server = await asyncio.start_server(lambda _, writer: accepted.put_nowait(writer), "127.0.0.1")
+    url, pool = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}", httpx.Limits(max_connections=2)
     async with server, Runtime(settings_directory=tmp_path) as runtime, runtime.run():
         transport = Transport(runtime, httpx.AsyncHTTPTransport(limits=pool))
         calls = [asyncio.create_task(transport.handle_async_request(httpx.Request("GET", url))) for _ in range(3)]

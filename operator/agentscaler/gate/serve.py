@@ -34,7 +34,7 @@ from agentscaler.gate.transport.http import keep_header_bytes, keep_requests_out
 from agentscaler.gate.transport.port import Port
 from agentscaler.gate.work.tracker import Work
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
-from agentscaler_runtime.open_calls import OWN_POD
+from agentscaler_runtime.open_calls import is_in_pod
 
 if TYPE_CHECKING:
     from agentscaler.gate.egress.cache.request import Scope
@@ -216,7 +216,7 @@ class _Gate:
         self.stack.callback(asyncio.create_task(self.provider_wait.enforce()).cancel)
         self.budget.include(lambda: egress.buffered_bytes)
         self.work.background.export(self.runtime.metrics.registry)
-        if OWN_POD.isdisjoint(url.host for url in providers.values()):
+        if not any(is_in_pod(url.host or "") for url in providers.values()):
             self.runtime.metrics.open_calls.count = self.work.open_calls
         await self.stack.enter_async_context(
             Port(self.work.counting_calls(egress.handle), address, self.budget, EGRESS)

@@ -19,12 +19,14 @@ from tests.support.gate.stage import Server, until
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
 
 
-@pytest.mark.parametrize(("host", "counts"), [("127.0.0.2", True), ("127.0.0.1", False)])
-async def test_calls_count_unless_the_model_server_is_in_the_pod(tmp_path, monkeypatch, host, counts) -> None:
+@pytest.mark.parametrize("is_remote", [True, False])
+async def test_calls_count_unless_the_model_server_is_in_the_pod(tmp_path, monkeypatch, is_remote) -> None:
     async def post(url: str) -> None:
         async with session.post(url, json={}) as response:
             assert response.status == 200
 
+    if is_remote:
+        monkeypatch.setattr("agentscaler.gate.serve.is_in_pod", lambda _: False)
     samples, sample = [], OpenCalls.sample
     monkeypatch.setattr("agentscaler_runtime.open_calls.WARM_UP_SECONDS", 0.0)
     monkeypatch.setattr(OpenCalls, "sample", lambda *args, **named: samples.append(sample(*args, **named)))
@@ -32,8 +34,8 @@ async def test_calls_count_unless_the_model_server_is_in_the_pod(tmp_path, monke
     listen, admin, egress = (Address("127.0.0.1", free_port()) for _ in range(3))
     provider.answers = [provider.waits]
     await agent.start(port)
-    await provider.start(host)
-    providers = {"own": URL(f"http://{host}:{provider.port}")}
+    await provider.start()
+    providers = {"own": URL(f"http://127.0.0.1:{provider.port}")}
     options = Options(
         URL(f"http://127.0.0.1:{port}"), listen, admin, tmp_path, egress_listen=egress, providers=providers
     )
@@ -56,4 +58,4 @@ async def test_calls_count_unless_the_model_server_is_in_the_pod(tmp_path, monke
         gate.cancel()
         await asyncio.wait([gate])
         await asyncio.gather(agent.stop(), provider.stop())
-    assert ('agent_open_call_seconds_total{concurrency="1"}' in exported) == counts
+    assert ('agent_open_call_seconds_total{concurrency="1"}' in exported) == is_remote

@@ -27,12 +27,12 @@ class Provider:
         self.go_on = asyncio.Event()
         self._runner: web.AppRunner | None = None
 
-    async def start(self, host: str = "127.0.0.1") -> None:
+    async def start(self) -> None:
         app = web.Application(client_max_size=1 << 40)
         app.router.add_route("*", "/{path:.*}", self.handle)
         self._runner = web.AppRunner(app, handler_cancellation=True, auto_decompress=False)
         await self._runner.setup()
-        await web.TCPSite(self._runner, host, self.port, reuse_address=True).start()
+        await web.TCPSite(self._runner, "127.0.0.1", self.port, reuse_address=True).start()
 
     async def stop(self) -> None:
         if self._runner is not None:

@@ -3,11 +3,14 @@
 A run that waits inside the agent has no open call, so these counters show a pod's capacity before any run has ended.
 """
 
+import socket
 import time
 from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from contextvars import ContextVar
+from functools import lru_cache
+from ipaddress import ip_address
 from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter
@@ -21,11 +24,20 @@ BLOCKED_SECONDS, RECOVERY_SECONDS = 0.5, 15.0
 blocked, a call that has long been answered still seems open."""
 BACKGROUND_SECONDS: Final = 30.0
 """The background calls are a mean over this much time without runs."""
-OWN_POD: Final = frozenset({"localhost", "127.0.0.1", "::1"})
-"""A model server at one of these hosts is part of the pod. Runs wait for it with open calls, which show no progress."""
 
 is_in_run: ContextVar[bool] = ContextVar("is_in_run", default=False)
 """Whether a run has started the current task. The handler of a WebSocket keeps this for its later messages."""
+
+
+@lru_cache
+def is_in_pod(host: str) -> bool:
+    """Return whether a host is an address of this pod. Runs wait for a model server there with their calls open."""
+    try:
+        with socket.socket(socket.AF_INET6 if ip_address(host).version == 6 else socket.AF_INET) as unused:
+            unused.bind((host, 0))
+    except (ValueError, OSError):
+        return host == "localhost"
+    return True
 
 
 class _Background:
@@ -85,7 +97,7 @@ class OpenCalls:
     @contextmanager
     def call(self, host: str) -> Iterator[None]:
         """Count a call of the current task as open for the duration of the context."""
-        calls = int(is_in_run.get() and host not in OWN_POD)
+        calls = int(is_in_run.get() and not is_in_pod(host))
         self._calls += calls
         try:
             yield
