@@ -32,8 +32,6 @@ def install(
     try:
         default = tools.FOR_CI if every else tools.ALL if full else map(tools.quickest, tools.ESSENTIAL)
         binaries = tools.ensure(*(names or default))
-        if every:  # the kind node runs the newer versions that the Go modules pin
-            tools.ensure(*tools.CONTROL_PLANE, "kubectl", compiled=True)
     except RuntimeError as error:
         sys.exit(f"tools: {error}")
     table = Table("tool", "version", "MiB", Column("directory", overflow="fold"))

@@ -25,6 +25,8 @@ GO_BIN = MODULES / "go-bin.lock"
 PROGRESS_SECONDS = 15
 INFREQUENT_GC = {"GOGC": "400", "GOMEMLIMIT": "1GiB"}
 """Saves a sixth of the compiler's CPU time. The memory limit bounds the cost."""
+NO_DEBUG_INFO = "-gcflags=all=-dwarf=false"
+"""The linker strips it from every program, so the compiler need not generate it."""
 
 
 def build(names: Sequence[str]) -> None:
@@ -85,7 +87,7 @@ def _build(names: Sequence[str], what: str, packages: Mapping[str, int]) -> None
 
 def _go_build(family: Family, names: Sequence[str], scratch: Path) -> tuple[list[str | Path], dict[str, str]]:
     """Return one command for all binaries of a module, so that linking and compiling overlap."""
-    argv = [go(), "build", "-v", "-mod=readonly", "-buildvcs=false", "-trimpath", *family.flags]
+    argv = [go(), "build", "-v", "-mod=readonly", "-buildvcs=false", "-trimpath", NO_DEBUG_INFO, *family.flags]
     # With several packages, Go's default binary names match ours. A single binary may need another name.
     output = f"{scratch}/" if len(names) > 1 else scratch / names[0]
     return [*argv, "-o", output, *(family.packages[name] for name in names)], {**go_environment(), **INFREQUENT_GC}

@@ -102,6 +102,8 @@ def _go_mod(family: str) -> str:
 
 
 STRIP = "-s -w"
+UNOPTIMIZED = ("-gcflags=all=-N -l -dwarf=false", "-gcflags=std=-dwarf=false", "-ldflags", STRIP)
+"""For a program that is mostly idle. Optimizing its many packages would take longer than it ever runs."""
 FAMILIES = (
     Family(
         "kubernetes",
@@ -112,7 +114,7 @@ FAMILIES = (
         ("-ldflags", f"{STRIP} {_kubernetes_version()}"),
     ),
     Family("etcd", {"etcd": "go.etcd.io/etcd/server/v3"}, ("-ldflags", STRIP)),
-    Family("kwok", {"kwok": "sigs.k8s.io/kwok/cmd/kwok"}, ("-ldflags", STRIP)),
+    Family("kwok", {"kwok": "sigs.k8s.io/kwok/cmd/kwok"}, UNOPTIMIZED),
     Family(
         "prometheus",
         {name: f"github.com/prometheus/prometheus/cmd/{name}" for name in ("prometheus", "promtool")},
@@ -135,8 +137,8 @@ FAMILIES = (
         ("-ldflags", f"{STRIP} {_kubernetes_version()}"),
         for_kind=True,
     ),
-    Family("coredns", {"coredns": "."}, ("-ldflags", STRIP), for_kind=True),
-    Family("gitops-health", {"gitops-health": "."}, ("-ldflags", STRIP), for_kind=True),
+    Family("coredns", {"coredns": "."}, UNOPTIMIZED, for_kind=True),
+    Family("gitops-health", {"gitops-health": "."}, UNOPTIMIZED, for_kind=True),
     Family("pause", {"pause": "."}, ("-ldflags", STRIP), for_kind=True),
     Family(
         "redis-exporter", {"redis-exporter": "github.com/oliver006/redis_exporter"}, ("-ldflags", STRIP), for_kind=True
@@ -159,8 +161,7 @@ FAMILIES = (
         Family(
             name,
             {name: f"github.com/kedacore/keda/v2/cmd/{command}"},
-            # KEDA has thousands of packages and is mostly idle, so they are compiled without optimization.
-            ("-gcflags=all=-N -l -dwarf=false", "-gcflags=std=", "-ldflags", STRIP),
+            UNOPTIMIZED,
             for_kind=True,
             on_demand=True,
             home=MODULES / "keda",

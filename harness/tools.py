@@ -14,7 +14,6 @@ from harness.families import (
     FAMILY_OF,
     FOR_CI,
     cache_directory,
-    kubernetes_version,
     pinned_version,
 )
 
@@ -33,7 +32,6 @@ __all__ = [
     "ensure",
     "go",
     "go_environment",
-    "kubernetes_version",
     "preferred",
     "quickest",
     "version",
@@ -45,7 +43,7 @@ ESSENTIAL = (*CONTROL_PLANE, "kubectl", "helm", "helm3", "prometheus")
 """The programs that `make test` needs without ``FULL=1``."""
 
 
-def ensure(*names: str, compiled: bool = False) -> dict[str, Path]:
+def ensure(*names: str, pinned: bool = False) -> dict[str, Path]:
     """Return the paths of binaries by name, downloading or compiling those that are missing.
 
     The user's programs (see `assets`) take precedence, followed by prebuilt ones. If several processes call this at the
@@ -53,16 +51,16 @@ def ensure(*names: str, compiled: bool = False) -> dict[str, Path]:
 
     Args:
         names: Keys of ``FAMILY_OF``, or results of `quickest`. The default is ``ALL``.
-        compiled: Whether to use only the versions that the Go modules pin, as the kind node does.
+        pinned: Whether to ignore the user's programs, as the kind node does.
 
     Raises:
         KeyError: A name is unknown.
         RuntimeError: A download or build failed, the user's programs are incomplete, the cache is not writable, or
             ``AGENTSCALER_PREBUILT=only`` excludes a program.
     """
-    packages = {} if compiled else prebuilt.available()
+    packages = prebuilt.available()
     binaries = {name: (packages.get(name) or FAMILY_OF[name]).directory() / name for name in names or ALL}
-    if not compiled:
+    if not pinned:
         provided = assets.provided()
         binaries |= {name: path for name, path in provided.items() if name in binaries}
         if prebuilt.is_required() and (excluded := sorted(binaries.keys() - packages.keys() - provided.keys())):

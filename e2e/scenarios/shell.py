@@ -27,7 +27,7 @@ def type_in(cluster: KindCluster, line: str) -> str:
     programs.mkdir(exist_ok=True)
     for name in ("helm", "kubectl"):
         with suppress(FileExistsError):
-            (programs / name).symlink_to(tools.ensure(name, compiled=name == "kubectl")[name])
+            (programs / name).symlink_to(tools.ensure(name)[name])
     environment = {
         "PATH": f"{programs}:{os.environ['PATH']}",
         "HOME": str(cluster.directory),

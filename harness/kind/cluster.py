@@ -262,7 +262,7 @@ class KindCluster(Administrator):
         local = free_port()
         process = Process(
             [
-                *(kubectl_binary(), f"--kubeconfig={self.kubeconfig}", f"--namespace={namespace}"),
+                *(tools.ensure("kubectl")["kubectl"], f"--kubeconfig={self.kubeconfig}", f"--namespace={namespace}"),
                 *("port-forward", target, f"{local}:{port}"),
             ],
             self.directory / "logs" / f"port-forward-{local}.log",
@@ -297,8 +297,3 @@ def kind(engine: Engine, *args: str) -> str:
     """Run kind on an engine and return its output."""
     environment = {**engine.environment, "KIND_EXPERIMENTAL_DOCKER_NETWORK": NETWORK}
     return run([tools.ensure("kind")["kind"], *args], environment).stdout
-
-
-def kubectl_binary() -> Path:
-    """Return the compiled kubectl. The prebuilt one is more than one minor version older than the node."""
-    return tools.ensure("kubectl", compiled=True)["kubectl"]

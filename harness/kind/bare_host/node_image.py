@@ -1,4 +1,4 @@
-"""The kind node image, built from Debian packages and compiled binaries."""
+"""The kind node image, built from Debian packages and the pinned programs."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ kill $! && wait $! || true
 
 def make_node(engine: Engine) -> str:
     """Build the node image unless the engine has it, and return its name."""
-    binaries = tools.ensure(*BINARIES, compiled=True)
-    name = f"agentscaler.dev/kind-node:{tools.kubernetes_version()}-{_key(binaries)}"
+    binaries = tools.ensure(*BINARIES, pinned=True)
+    name = f"agentscaler.dev/kind-node:{_version(binaries['kubeadm'])}-{_key(binaries)}"
     if engine.has_image(name):
         say(f"node image: {name}, cached")
         return name
@@ -49,6 +49,10 @@ def make_node(engine: Engine) -> str:
     return name
 
 
+def _version(kubeadm: Path) -> str:
+    return tools.version("kubeadm", kubeadm)
+
+
 def _key(binaries: dict[str, Path]) -> str:
     key = hashlib.sha256()
     for file in sorted(FILES.iterdir()):
@@ -59,7 +63,7 @@ def _key(binaries: dict[str, Path]) -> str:
 
 def _component_names(kubeadm: Path) -> dict[str, str]:
     """Return the full names of the images that this kubeadm requires, by their short names."""
-    argv = [str(kubeadm), "config", "images", "list", "--kubernetes-version", tools.kubernetes_version()]
+    argv = [str(kubeadm), "config", "images", "list", "--kubernetes-version", _version(kubeadm)]
     listed = subprocess.run(argv, capture_output=True, text=True, check=True).stdout.split()
     return {name.rsplit("/", 1)[1].split(":")[0]: name for name in listed}
 
@@ -81,7 +85,7 @@ def _build_base(engine: Engine, binaries: dict[str, Path], context: Path, pause:
     for name in ("kubelet", "kubeadm", "kubectl"):
         shutil.copy(binaries[name], context / "bin")
     with stage("node image: packages"):
-        version = f"KUBERNETES_VERSION={tools.kubernetes_version()}"
+        version = f"KUBERNETES_VERSION={_version(binaries['kubeadm'])}"
         arguments = ("--build-arg", version, "--build-arg", f"PAUSE_IMAGE={pause}")
         engine.docker("build", "--network=host", "--tag", "agentscaler.dev/kind-node:base", *arguments, context)
 
@@ -98,7 +102,8 @@ def _save_components(
             else:
                 directory = "/" if name in ("pause", "coredns") else "/usr/local/bin/"
                 path = "ENV PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
-                dockerfile = f'FROM scratch\nCOPY {name} {directory}{name}\n{path}\nENTRYPOINT ["{directory}{name}"]\n'
+                base = "debian:bookworm-slim" if name in CONTROL_PLANE else "scratch"  # prebuilt ones need a loader
+                dockerfile = f'FROM {base}\nCOPY {name} {directory}{name}\n{path}\nENTRYPOINT ["{directory}{name}"]\n'
             file = context / f"{name}.Dockerfile"
             file.write_text(dockerfile)
             engine.docker("build", "--network=host", "--file", file, "--tag", image, context)
