@@ -62,6 +62,16 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation("limiting old evidence", {"estimators.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
         Ablation("the cap for a shared bottleneck", {"estimators.bottleneck.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)),
         Ablation(
+            "the limit on total concurrency",
+            {"estimators.bottleneck._may_limit": Returns(False)},
+            (x.random_agents(Kind.THRASHING, count=2),),
+        ),
+        Ablation(
+            "pods for runs that pile up",
+            {"estimators.bottleneck.pile_up_replicas": Returns(0)},
+            (scenario("pool-appears"),),
+        ),
+        Ablation(
             "steering by the latency objective", {"estimators.latency.is_missed": Returns(False)}, (x.TIGHT_LATENCY,)
         ),
     ),
