@@ -55,7 +55,7 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
     yield "Capacity", f"{counted(runs, 'run')} per pod, {_SOURCES[source]}"
     if (ceiling := lowest_ceiling(capacity)) is not None:
         yield "Concurrency ceiling", f"{counted(ceiling.runs, 'run')} per pod; {_CEILINGS[ceiling.source]}"
-    elif capacity.knee.is_suspected and capacity.knee.runs >= capacity.proven_concurrency:
+    elif capacity.knee.is_suspected:
         yield "Concurrency ceiling", f"probably at most {counted(capacity.knee.runs, 'run')} per pod"
     elif capacity.knee.runs:
         yield "Concurrency ceiling", "none found"
@@ -82,7 +82,7 @@ def calls_chart(capacity: Capacity) -> list[RenderableType]:
     chart = plain_table("RUNS IN POD", "OPEN CALLS", "PER RUN", "")
     for each in levels:
         bar = "#" * round(_MAX_BAR / 2 * open_calls(each) / most)
-        mark = "  <- ceiling" if each.concurrency == capacity.knee.ceiling >= capacity.proven_concurrency else ""
+        mark = "  <- ceiling" if each.concurrency == capacity.knee.ceiling >= capacity.proven_concurrency // 2 else ""
         first = 1 + max((level for level in LEVELS if level < each.concurrency), default=0)
         runs = str(first) if first == each.concurrency else f"{first}-{each.concurrency}"
         chart.add_row(runs, f"{open_calls(each):.1f}", f"{each.calls_per_run:.2f}", bar + mark)

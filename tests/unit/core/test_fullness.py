@@ -320,6 +320,12 @@ def test_a_pod_admits_a_burst_of_four_times_its_proven_concurrency(proven, most,
     assert hold(world, 4, runs=10, queue_depth=5).settings.workers == workers
 
 
+@pytest.mark.parametrize(("horizon", "proven", "scout_runs"), [(60, 16.0, 26), (300, 16.0, 40), (300, 4.0, 14)])
+def test_the_scout_takes_a_larger_step_from_a_proven_concurrency_if_runs_are_long(horizon, proven, scout_runs):
+    world = loop(proven=proven, horizon_seconds=horizon)
+    assert hold(world, 1, runs=8, service_time=horizon / 3).trial_runs == scout_runs
+
+
 def test_runs_before_an_overload_are_remembered_when_it_lengthens_the_horizon():
     world = loop(horizon_seconds=60)
     world.state = replace(world.state, recent_runs=(Level(4, 10.0, 20.0),))

@@ -19,12 +19,15 @@ from agentscaler.core.estimators.capacity import (
     known,
     trusted_runs,
 )
+from agentscaler.core.estimators.cohorts import applied_horizon
 from agentscaler.core.estimators.fit import fit_with_outlier
 from agentscaler.core.estimators.proof import is_doubtful
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.sizing.proposal import replicas_for
 
+LONG_STEP, LONG_HORIZON_SECONDS = 2.5, 160
+"""From this horizon on, the scout tries this multiple of a proven concurrency, because each step takes so long."""
 SEPARATE_STEP = 1.3
 """Without a shared queue, the missing pod may make the others fuller by this factor."""
 GROWTH, MIN_ADDED = 2, 4
@@ -37,10 +40,15 @@ def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     if not capacity.counted or is_paused(capacity, ctx.now) or 1 < replicas.min >= ctx.current.replicas:
         return None
     trusted = trusted_runs(ctx)
-    tested = {Source.CURVE, Source.PROBES}  # slow probes can have other causes than runs
+    # Slow probes can have other causes than runs, so they stop the scout only if run times agree.
+    is_doubted = is_doubtful(capacity.proof, capacity.proven_concurrency)
+    tested = {Source.CURVE} if is_doubted else {Source.CURVE, Source.PROBES}
     tested |= set() if capacity.knee.is_certain else {Source.CALLS}
     direct = (each.runs for each in ceilings(capacity) if each.source not in tested)
     step = ceil(STEP * trusted) if capacity.ceiling else _next_step(trusted)
+    is_proven = capacity.proven_concurrency >= trusted and not capacity.ceiling and not is_doubted
+    if is_proven and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
+        step = ceil(LONG_STEP * trusted)
     fits = fit_with_outlier(ctx)  # the scout needs the reserve for a large run like any other pod
     runs = min(step, workers or 0, ctx.policy.workers.usual_max, step if fits is None else fits, *direct)
     return runs if runs > trusted else None
