@@ -10,7 +10,7 @@ from rich.console import RenderableType
 
 from agentscaler.cli.formatting import plain_table
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.estimators.capacity import Source, known, lowest_ceiling
+from agentscaler.core.estimators.capacity import Source, ceilings, known, lowest_ceiling
 from agentscaler.core.estimators.curve import suspected
 from agentscaler.core.estimators.knee import open_calls
 from agentscaler.core.explanation.report import UNMEASURED
@@ -79,10 +79,11 @@ def calls_chart(capacity: Capacity) -> list[RenderableType]:
     """Draw the open provider calls of a pod by its runs."""
     levels = [each for each in capacity.knee.levels if each.run_seconds >= _MIN_SECONDS * each.concurrency]
     most = max([1.0, *map(open_calls, levels)])
+    marked = {each.runs for each in ceilings(capacity) if each.source is Source.CALLS}
     chart = plain_table("RUNS IN POD", "OPEN CALLS", "PER RUN", "")
     for each in levels:
         bar = "#" * round(_MAX_BAR / 2 * open_calls(each) / most)
-        mark = "  <- ceiling" if each.concurrency == capacity.knee.ceiling >= capacity.proven_concurrency // 2 else ""
+        mark = "  <- ceiling" if each.concurrency in marked else ""
         first = 1 + max((level for level in LEVELS if level < each.concurrency), default=0)
         runs = str(first) if first == each.concurrency else f"{first}-{each.concurrency}"
         chart.add_row(runs, f"{open_calls(each):.1f}", f"{each.calls_per_run:.2f}", bar + mark)
