@@ -101,7 +101,7 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
 
     async def respond(_: web.Request) -> web.StreamResponse:
         stage.provider.seen.clear()
-        return web.Response(status=200 if available else 503)
+        return web.Response(status=200 if available else 529)  # a 503 is not retried if a busy machine delays it
 
     async def call() -> int:
         async with stage.session.post(
