@@ -55,7 +55,7 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
     yield "Capacity", f"{counted(runs, 'run')} per pod, {_SOURCES[source]}"
     if (ceiling := lowest_ceiling(capacity)) is not None:
         yield "Concurrency ceiling", f"{counted(ceiling.runs, 'run')} per pod; {_CEILINGS[ceiling.source]}"
-    elif capacity.knee.is_suspected:
+    elif capacity.knee.is_suspected and capacity.knee.runs >= capacity.proven_concurrency:
         yield "Concurrency ceiling", f"probably at most {counted(capacity.knee.runs, 'run')} per pod"
     elif capacity.knee.runs:
         yield "Concurrency ceiling", "none found"

@@ -7,7 +7,11 @@ from math import inf
 import pytest
 
 from agentscaler.core.estimators import knee
+from agentscaler.core.estimators.capacity import known, lowest_ceiling
+from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import CallLevel, Knee
+from agentscaler.core.model.policy import WorkerPolicy
+from agentscaler.core.model.state import Capacity
 from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.effort import seed_cases
@@ -64,6 +68,18 @@ def test_conclusions_outlast_their_evidence(pool):
     night = after(lambda runs: 0.9 * runs, [2], day, passes=1000)
     assert len(night.levels) == 1
     assert (night.runs, night.ceiling, night.is_certain) == (day.runs, day.ceiling, False)
+
+
+@pytest.mark.parametrize(("proven", "runs"), [(4, 5), (16, 16)])
+def test_a_ceiling_rises_to_a_concurrency_at_which_runs_are_no_slower(proven, runs):
+    capacity = Capacity(proven_concurrency=proven, knee=Knee(runs=5, ceiling=5, is_suspected=True, is_certain=True))
+    assert known(capacity, WorkerPolicy(), 64).runs == lowest_ceiling(capacity).runs == runs
+
+
+@pytest.mark.parametrize(("shown", "runs"), [(5, 5), (40, 8)])
+def test_slower_runs_undo_only_what_the_calls_add_to_the_default(shown, runs):
+    capacity = Capacity(proven_concurrency=1, proof=(-3.0,) * len(LEVELS), knee=Knee(runs=shown))
+    assert known(capacity, WorkerPolicy(), 64).runs == runs
 
 
 def service(seed, rate, **agent):

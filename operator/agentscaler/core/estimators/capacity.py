@@ -70,21 +70,16 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     """Yield the ceiling that each kind of evidence shows."""
     if capacity.accepted is not None and 1 <= capacity.accepted.value < inf:
         yield Ceiling(int(capacity.accepted.value), int(capacity.accepted.value), Source.REFUSALS)
-    if capacity.knee.ceiling:
-        yield Ceiling(_runs_by_calls(capacity), None, Source.CALLS)
-    # Both signs can have other causes than runs, so they yield to run times: CPU use in part, and probes wholly.
+    # The next three signs can have other causes, so they yield to run times: CPU use in part, and the others wholly.
     proven, cpu, probes = capacity.proven_concurrency, capacity.cpu.full_at, capacity.probes.full_at
+    if capacity.knee.ceiling:  # no run is held back for what may be a slow tool
+        yield Ceiling(max(capacity.knee.runs, ceil(proven), 1), None, Source.CALLS)
     if cpu is not None and 0 < cpu < inf:
         yield _below_full(max(cpu, proven / 2 / fullness.TARGET), Source.CPU)
     if probes is not None and 0 < probes < inf and (proven <= 1 or probes >= proven):
         yield _below_full(probes, Source.PROBES)
     if found := capacity.ceiling:
         yield Ceiling(found, found if capacity.counted is False else ceil(STEP * found) + 1, Source.CURVE)
-
-
-def _runs_by_calls(capacity: Capacity) -> int:
-    """Runs without calls may only be in slow tools. So they limit no admission, and at most halve a proof."""
-    return max(capacity.knee.runs, int(capacity.proven_concurrency / 2), 1)
 
 
 def _below_full(full_at: float, source: Source) -> Ceiling:
@@ -111,9 +106,10 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
         proven = max(policy.max, LEVELS[-1])  # the counters cannot tell higher levels apart
     default = min(proven + proof.chance(capacity.proof, proven) * (DEFAULT_WORKERS - proven), DEFAULT_WORKERS)
     assumed = capacity.assumed_concurrency or (0 if told else default)
+    # Slower runs may wait with an open call, or only have a slow tool. They undo what the calls add to the default.
+    by_calls = min(capacity.knee.runs, max(proof.slower_above(capacity.proof, proven), DEFAULT_WORKERS))
     lower = (
-        # A run can also wait with an open call, as under a limit per client address. Only run times show that.
-        Known(int(min(capacity.knee.runs, proof.slower_above(capacity.proof, proven))), Source.CALLS),
+        Known(int(by_calls), Source.CALLS),
         Known(proven, Source.PROOF),
         Known(told, Source.TOLD),
         Known(ceil(assumed), Source.ASSUMED),
@@ -122,7 +118,7 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
     )
     upper = [Known(each.runs, each.source) for each in ceilings(capacity)]
     upper += [] if capacity.ceiling else [Known(each, Source.CURVE) for each in suspected_ceilings(capacity)]
-    upper += [Known(_runs_by_calls(capacity), Source.CALLS)] if capacity.knee.is_suspected else []
+    upper += [Known(max(capacity.knee.runs, proven), Source.CALLS)] if capacity.knee.is_suspected else []
     found = min([*upper, max(lower, key=lambda each: each.runs)], key=lambda each: each.runs)
     bounded = max(min(found.runs, policy.usual_max if policy.mode is Mode.AUTO else found.runs), policy.min, 1)
     is_default = found.runs >= bounded and policy.usual_max < policy.max
