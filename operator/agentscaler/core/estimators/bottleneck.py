@@ -63,8 +63,6 @@ OVERLOADED_POD = 2.0
 """A pod with this multiple of its ceiling wastes its work on runs that time out."""
 SHRUNK_CAPACITY = 0.5
 """A ceiling below this share of the proven concurrency means that pods have lost capacity."""
-LOPSIDED_POD = 2.0
-"""A pod with this multiple of the mean runs stands out."""
 RETRY_SECONDS = 300.0
 """Time until the operator adds pods again after they did not help."""
 SLOW_EFFECT_SECONDS = 300.0
@@ -193,7 +191,7 @@ def _advanced(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
     if current is Phase.MEASURING:
         old = _with_usual_goodput(ctx, work, old)
     measured = _measured(ctx, old)
-    if _may_start_limit(ctx, work, old) and _has_collapsed(ctx, work, old):
+    if _may_start_limit(ctx, old) and _has_collapsed(ctx, work, old):
         return _limited(ctx, work, replace(measured, is_shared=True), old.usual_goodput)
     if current is Phase.MEASURING or old.running <= 0:  # earlier versions stored no runs
         return _while_measuring(ctx, old, measured)
@@ -212,8 +210,6 @@ def _while_measuring(ctx: DecisionContext, old: Backlog, measured: Backlog) -> B
 
 def _while_adding_pods(ctx: DecisionContext, work: Work, old: Backlog, measured: Backlog) -> Backlog:
     """Conclude that the bottleneck is shared once the added pods have had their time. At the maximum, try a limit."""
-    if _is_lopsided(work, old):
-        return measured
     has_grown, replicas = work.pods >= TELLING_GROWTH * old.pods, ctx.policy.replicas
     if not has_grown and work.pods < replicas.max and replicas.mode is Mode.AUTO:
         return replace(old, at=ctx.now)  # the added pods are not serving yet
@@ -224,13 +220,13 @@ def _while_adding_pods(ctx: DecisionContext, work: Work, old: Backlog, measured:
         return old
     if has_grown:
         return measured if _may_have_shrunk(ctx) else replace(old, at=ctx.now, is_shared=True)
-    should_limit = _wastes_runs(ctx, work, old) and _own_ceiling(ctx) is None
+    should_limit = _wastes_runs(ctx, old) and _own_ceiling(ctx) is None
     return _limited(ctx, work, measured, old.goodput) if should_limit else old
 
 
 def _while_shared(ctx: DecisionContext, work: Work, old: Backlog, measured: Backlog) -> Backlog:
     """Limit the concurrency if it wastes runs. Try pods again after a while, or if removing them cost throughput."""
-    if _wastes_runs(ctx, work, old):
+    if _wastes_runs(ctx, old):
         return _limited(ctx, work, replace(measured, is_shared=True), old.goodput)
     falls = not _is_failing(ctx, old) and _is_clearly_less(ctx, measured.goodput, old.goodput)
     return measured if falls or ctx.now - old.at >= RETRY_SECONDS else old
@@ -291,9 +287,9 @@ def _has_collapsed(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
     )
 
 
-def _wastes_runs(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
+def _wastes_runs(ctx: DecisionContext, backlog: Backlog) -> bool:
     """Return whether a limit may start because timeouts cost throughput as concurrency grew, or are very many."""
-    if not _may_start_limit(ctx, work, backlog):
+    if not _may_start_limit(ctx, backlog):
         return False
     has_grown = _mean_running(ctx) >= TELLING_GROWTH * backlog.running
     if has_grown and _is_clearly_less(ctx, _goodput(ctx, backlog), backlog.goodput):
@@ -317,8 +313,8 @@ def _may_limit(ctx: DecisionContext, backlog: Backlog) -> bool:
     return is_live and backlog.usual_seconds > 0
 
 
-def _may_start_limit(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
-    return _may_limit(ctx, backlog) and _is_certain(ctx) and not _is_lopsided(work, backlog)
+def _may_start_limit(ctx: DecisionContext, backlog: Backlog) -> bool:
+    return _may_limit(ctx, backlog) and _is_certain(ctx)
 
 
 def _is_certain(ctx: DecisionContext) -> bool:
@@ -349,16 +345,6 @@ def _may_have_shrunk(ctx: DecisionContext) -> bool:
     """
     capacity = ctx.state.capacity
     return curve.is_likely_below(capacity.curve, SHRUNK_CAPACITY * capacity.proven_concurrency)
-
-
-def _is_lopsided(work: Work, backlog: Backlog) -> bool:
-    """Return whether the backlog may be mostly in the pods that were overloaded first.
-
-    A shared bottleneck keeps those pods full too, but its runs also pile up in the added pods.
-    """
-    busiest = work.busiest - NOISE_SIGMAS * sqrt(work.busiest)
-    stands_out = busiest > LOPSIDED_POD * work.running / max(work.pods, 1.0)
-    return stands_out and max(backlog.usual_pods, 1.0) * busiest > work.running / 2
 
 
 def _is_slow(ctx: DecisionContext, work: Work) -> bool:
