@@ -41,7 +41,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation("open provider calls", {"estimators.knee.update": Argument(0)}, (_RANDOM_ASYNC, _RANDOM_POOLS)),
         Ablation("the scout", {"sizing.exploration.scout_runs": Returns(None)}, (_RANDOM_ASYNC,)),
         Ablation(
-            "the direct signs of a full pod", {"estimators.fullness.learn_fullness": Argument(1)}, (_RANDOM_FULL,)
+            "the direct signs of a full pod",
+            {"estimators.fullness.learn_fullness": Argument(1)},
+            (_RANDOM_FULL, x.CPU_LIMIT),
         ),
         Ablation("the reserve at a ceiling", {"sizing.replicas.RESERVE_AT_CEILING": 0.0}, (_RANDOM_POOLS,)),
         Ablation(
@@ -121,7 +123,6 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
     "Workers and memory": (
         Ablation("admitting a burst above 64 runs", {"estimators.capacity.BURST_FACTOR": 0}, (_RANDOM_ASYNC,)),
         Ablation("the minimum gain in workers", {"sizing.workers.MIN_GAIN": 1.0}, (x.HEAVY_STEADY,)),
-        Ablation("the worker cap from the CPU limit", {"estimators.fit.CPU_SHARE": NEVER}, (x.CPU_LIMIT,)),
         Ablation("the reserve for a large run", {"estimators.fit.fit_with_outlier": Returns(None)}, _HEAVY),
         Ablation("a reserve for unseen peaks", {"estimators.fit.TAIL_FACTOR": 1.0}, _HEAVY),
         Ablation("a larger reserve in a new service", {"estimators.fit.TAIL_WARM_UP_SECONDS": 1.0}, _HEAVY),

@@ -467,12 +467,6 @@ def test_restart_under_load_keeps_replicas() -> None:
     assert flow.run(15).settings.replicas >= before.settings.replicas
 
 
-def test_cpu_limit_stops_worker_growth_but_never_lowers_workers() -> None:
-    loop = Loop(WIDE, replace(TARGET, cpu_limit_cores=1.0), KNOWN)
-    assert workers(steady(loop, 130, 2.0, cpu_cores=0.17)) == 10, "0.085 cores each, in 90 % of one"
-    assert workers(steady(loop, 20, 2.0, cpu_cores=0.5)) == 10
-
-
 def test_a_pod_that_its_cpu_limit_saturates_gets_a_ceiling() -> None:
     """Five runs fill the limit of one core."""
     agent = Agent(cpu=0.2, cpu_limit=1, timeout=60)

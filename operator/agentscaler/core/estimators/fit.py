@@ -1,7 +1,7 @@
 """How many concurrent runs fit into a pod.
 
     fit = the most runs whose memory stays below the objective,
-          capped after OOM kills and by the CPU limit
+          capped after OOM kills
 
 Workers and cache grow only up to the `conservative` estimate, and shrink only if the best estimate requires it. The gap
 keeps noise from moving them back and forth. Memory for an occasional large run is reserved by adding pods, not by
@@ -38,8 +38,6 @@ The second time applies if settings need a restart. Kills older than the second 
 reports its last kill indefinitely."""
 RETEST_SECONDS = 300.0
 """Once all pods have another version or size, the worker cap doubles in this time, until a kill lowers it again."""
-CPU_SHARE = 0.9
-"""Share of the CPU limit at which workers stop growing."""
 TAIL_FACTOR, TAIL_SHARE = 2.25, 0.62
 """A run is assumed to need up to this multiple of the largest excess memory seen so far. That reserve is capped at this
 share of the memory available for runs, unless more has been seen."""
@@ -94,7 +92,7 @@ def _seen_to_fit(ctx: DecisionContext) -> int:
 
 
 def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
-    """Estimate the fit from the memory line. CPU can stop growth but never lowers workers, since its use fluctuates."""
+    """Estimate the fit from the memory line."""
     cap, line, budget = ctx.state.pod_limit.most_workers, _current_line(ctx), tolerated_bytes(ctx)
     if budget is None or line is None:
         return _fit_without_line(ctx)
@@ -109,11 +107,7 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
             - min(min_cache_bytes(ctx), ctx.amount(SignalName.CACHE_BYTES))
         )
         fits = max(fits, initial_workers / 2 if initial_workers else min(ctx.applied_workers, left / line.run), 1.0)
-    cap = min(cap, fits)
-    cores, running = ctx.amount(SignalName.CPU_CORES), ctx.amount(SignalName.IN_FLIGHT)
-    if ctx.target.cpu_limit_cores and cores and running >= 1:
-        cap = min(cap, max(CPU_SHARE * ctx.target.cpu_limit_cores * running / cores, ctx.applied_workers))
-    return max(int(cap), 0)
+    return max(int(min(cap, fits)), 0)
 
 
 def _fit_without_line(ctx: DecisionContext) -> int | None:
