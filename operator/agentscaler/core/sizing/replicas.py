@@ -6,6 +6,9 @@
 The standard deviation of random arrivals is the square root of their number, so a large service runs at a higher
 utilization than a small one. The count does not change between the load that barely fits and the scale-in target. If
 `behavior` is set, its windows and tolerances replace that gap.
+
+The proposal divides by a pod's workers. Two minimums can exceed it: one divides by the runs that leave memory for a
+large run, and one by the trusted runs. The latter has no stabilization window.
 """
 
 from __future__ import annotations
