@@ -19,6 +19,7 @@ VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["versi
 RELEASED = {
     "0.2.0": "48e6115cf3eb5548",
     "0.3.0": "03b747ec31eb66c2",
+    "0.4.0": "6c5758b179444c69",
 }
 """The `fingerprint` of each release since 0.2.0. Add a line with each release, and never change one."""
 INTERFACE = (
