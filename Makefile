@@ -65,9 +65,9 @@ $(VENV)/.collected: $(READY)
 	@$(BIN)/python -m pytest --collect-only >/dev/null 2>&1; touch $@
 
 # The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
-test: linux setup ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage)
+test: linux setup ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage; TESTS=paths selects some)
 	@$(MAKE) --no-print-directory --jobs=2 tools $(VENV)/.collected
-	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov)
+	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov) $(TESTS)
 
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)
 	$(BIN)/python -m pytest --verbose e2e/protocols

@@ -146,7 +146,7 @@ FAMILIES = (
     Family(
         "openai-go-agent",
         {"openai-go-agent": "."},
-        ("-ldflags", STRIP),
+        UNOPTIMIZED,
         for_kind=True,
         home=ROOT / "e2e/agents/openai-go",
     ),

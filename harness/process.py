@@ -34,12 +34,18 @@ _PROBE_SECONDS = 5.0
 PORTS = range(12_000, 32_000)
 
 # Runs in the child before the program. It requests SIGKILL on the parent's death, and exits if the parent has died
-# already. A shim is used because preexec_fn is not safe in a process with threads.
+# already. A shim is used because preexec_fn is not safe in a process with threads. Linux can schedule each session as
+# a group, which does not inherit the nice value.
 _SHIM = """
 import ctypes, os, signal, sys
 ctypes.CDLL(None).prctl(1, signal.SIGKILL)
 if os.getppid() != int(sys.argv[1]):
     os._exit(1)
+if os.nice(0) > 0:
+    try:
+        os.write(os.open("/proc/self/autogroup", os.O_WRONLY), b"%d" % os.nice(0))
+    except OSError:
+        pass
 signal.pthread_sigmask(signal.SIG_SETMASK, ())
 os.execvp(sys.argv[2], sys.argv[2:])
 """

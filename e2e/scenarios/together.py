@@ -80,8 +80,9 @@ def with_agents(*names: str) -> Callable[[Callable[..., None]], Callable[..., No
 
 
 def has_cpu_to_spare() -> bool:
-    """Sample the CPU use, and return whether the machine can run another scenario."""
-    return psutil.cpu_percent(interval=SAMPLE_SECONDS) < BUSY_PERCENT
+    """Sample the CPU use, and return whether the machine can run another scenario. Nice processes yield to it."""
+    times = psutil.cpu_times_percent(interval=SAMPLE_SECONDS)
+    return 100.0 - times.idle - times.iowait - times.nice < BUSY_PERCENT
 
 
 class Together:
