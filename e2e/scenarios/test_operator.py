@@ -20,7 +20,7 @@ from harness.kind.timeline import Timeline
 from harness.process import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
     from e2e.scenarios.together import Together
     from harness.kind.cluster import KindCluster
@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 NAME = "kept"
 RATE, MORE = 1.0, 12.0  # The first rate is so low that noise adds no workers, which would later be removed.
 KILLED_LEADERS = 3
-"""The most attempts for a standby to take over in time. A busy machine can be late once."""
+"""The most attempts for a standby to take over in time. A busy machine can be late once. On a fast one, the killed
+container can restart so soon that it wins the election. The kubelet delays its next restart."""
 LEASE_SECONDS = 15.0
 FIRST_TICK_SECONDS = LEASE_SECONDS + 7.0
 ASLEEP_SECONDS = 1.5 * LEASE_SECONDS
@@ -115,14 +116,17 @@ def signal_operator(cluster: KindCluster, pod: str, signal: str) -> None:
     assert cluster.node_exec("sh", "-c", script).split()
 
 
-def wait_first_tick(cluster: KindCluster, pod: str, since: float) -> float:
-    """Wait until a former standby has finished a pass, and return the seconds from `since` to that pass."""
+def wait_first_tick(cluster: KindCluster, pods: Sequence[str], since: float) -> tuple[str, float]:
+    """Wait until one of these pods leads and has finished a pass. Return it, and the seconds from `since` to that."""
 
-    def ticked() -> float | None:
-        at = metric_of(cluster, pod, "agentscaler_last_tick_timestamp_seconds")
-        return at if at is not None and at > since and metric_of(cluster, pod, "agentscaler_leader") == 1 else None
+    def ticked() -> tuple[str, float] | None:
+        for pod in pods:
+            at = metric_of(cluster, pod, "agentscaler_last_tick_timestamp_seconds")
+            if at is not None and at > since and metric_of(cluster, pod, "agentscaler_leader") == 1:
+                return pod, at - since
+        return None
 
-    return wait_until(ticked, READY_SECONDS, "the first tick of the standby") - since
+    return wait_until(ticked, READY_SECONDS, "the first tick of a new leader")
 
 
 def written_by(cluster: KindCluster, pod: str) -> float | None:
@@ -161,12 +165,13 @@ def test_a_standby_acts_soon_after_the_leader_was_killed(served: Served) -> None
         standby = other_than(cluster, first)
         killed = time.time()
         signal_operator(cluster, first, "KILL")
-        took = wait_first_tick(cluster, standby, killed)
-        print(f"first tick of the standby {took:.1f} s after the kill")
+        winner, took = wait_first_tick(cluster, (standby, first), killed)
+        print(f"first tick of the {'standby' if winner == standby else 'restarted pod'} {took:.1f} s after the kill")
         lease = cluster.get(f"/apis/coordination.k8s.io/v1/namespaces/{operator.NAMESPACE}/leases/{operator.RELEASE}")
-        assert lease["spec"]["holderIdentity"].startswith(standby)
-        if took <= FIRST_TICK_SECONDS:
+        assert lease["spec"]["holderIdentity"].startswith(winner)
+        if winner == standby and took <= FIRST_TICK_SECONDS:
             break
+    assert winner == standby
     assert took <= FIRST_TICK_SECONDS
     assert_no_reduction(served, began)
 
@@ -182,7 +187,7 @@ def test_leader_paused_past_its_lease_writes_nothing_when_it_resumes(served: Ser
     stopped = time.time()
     signal_operator(cluster, asleep, "STOP")  # during their creation, or just before
     try:
-        wait_first_tick(cluster, awake, stopped)
+        wait_first_tick(cluster, (awake,), stopped)
         for each in names:
             change(cluster, namespace, each, {"template": {"metadata": {"annotations": SECOND}}})
 
@@ -232,7 +237,7 @@ def test_a_request_wakes_a_service_although_the_leader_was_just_killed(together:
     first = leader(cluster)
     second, killed = other_than(cluster, first), time.time()
     signal_operator(cluster, first, "KILL")
-    wait_first_tick(cluster, second, killed)
+    wait_first_tick(cluster, (second, first), killed)
     wait_decided(cluster, namespace, service.name)
     assert not service.pods(standby=False), "a new leader alone wakes nothing"
 
