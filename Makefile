@@ -31,7 +31,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-drain e2e-day-two check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-released test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-drain e2e-day-two check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -68,6 +68,9 @@ $(VENV)/.collected: $(READY)
 test: linux setup ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage; TESTS=paths selects some)
 	@$(MAKE) --no-print-directory --jobs=2 tools $(VENV)/.collected
 	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov) $(TESTS)
+
+test-released: setup ## Run the unchanged tests of the last two releases against the Python runtime (needs the Git history)
+	$(BIN)/python -m hack.released_tests
 
 test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)
 	$(BIN)/python -m pytest --verbose e2e/protocols

@@ -24,6 +24,7 @@ jobs:
           - target: test FULL=1 SEED=${{ github.run_number }}000
             packages: mono-mcs mono-runtime libmono-posix4.0-cil
           - target: test-protocols # The runner already has Chromium.
+          - target: test-released # Unlike .ci/run, it fails without the Git history.
           - target: test-queues
             packages: redis-server
           - target: test-servers

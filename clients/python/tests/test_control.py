@@ -3,6 +3,7 @@
 import asyncio
 import json
 import random
+import time
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,7 @@ import pytest
 from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings, signature
 from agentscaler_runtime.asgi import Message, Middleware, Receive, Send
 from agentscaler_runtime.json_rpc import PREFIX_BYTES, needs_more, only_control, read_messages
+from agentscaler_runtime.kinds import QUICK_SECONDS
 
 LARGE = {"data": "ä" * PREFIX_BYTES}
 
@@ -89,6 +91,14 @@ def test_damaged_bodies_raise_nothing() -> None:
         "/threads/t/runs/r/cancel",
         "/runs/cancel",
         "/api/store/items/search",
+        "/api/threads/search",
+        "/assistants/count",
+        "/assistants/a/versions",
+        "/runs/crons/search",
+        "/store/namespaces",
+        "/threads/t/state/checkpoint",
+        "/gradio_api/cancel",
+        "/gradio_api/reset",
         "/threads/t/history",
         "/apps/a/users/u/sessions",
         "/v1/tasks/t:cancel",
@@ -133,3 +143,25 @@ async def test_the_middleware_passes_control_messages_while_all_workers_are_busy
             assert not work.done()
         await work
     assert [json.loads(each)["method"] for each in bodies] == ["ping", "tools/call"]
+
+
+@pytest.mark.slow
+async def test_a_new_kind_passes_the_programs_own_run_only_when_that_is_long(tmp_path: Path) -> None:
+    async def app(_scope: Message, _receive: Receive, send: Send) -> None:
+        await send({"type": "http.response.start", "status": 200})
+
+    runtime = Runtime(settings_directory=tmp_path, defaults=Settings(workers=WorkerSettings(max_concurrent=1)))
+
+    async def seconds_waited(path: str) -> float:
+        sent = asyncio.Queue[Message]()
+        await Middleware(app, runtime)({"type": "http", "method": "POST", "path": path}, asyncio.Queue().get, sent.put)
+        return float(dict(sent.get_nowait()["headers"])[b"x-queue-wait-seconds"])
+
+    async with runtime, asyncio.timeout(30):
+        for new_path in ("/stop", "/approve"):
+            began_at = time.monotonic()
+            async with runtime.run():
+                await seconds_waited(new_path)
+                assert time.monotonic() - began_at >= QUICK_SECONDS
+        async with runtime.run():
+            assert await seconds_waited("/stop") == 0, "a kind that is known to be quick passes at once"

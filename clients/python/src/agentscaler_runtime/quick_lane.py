@@ -92,6 +92,7 @@ class QuickLane:
     Attributes:
         extra_runs: The value of `workers.maxExtraRuns`.
         untimed_runs: The number of runs without a kind, such as the active periods of open WebSockets.
+        own_runs: The start times of those that the program has started itself, oldest first.
     """
 
     def __init__(
@@ -101,6 +102,7 @@ class QuickLane:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.extra_runs = self.untimed_runs = 0
+        self.own_runs: list[float] = []
         self._workers = workers
         self._runs_elsewhere = runs_elsewhere
         self._clock = clock
@@ -223,8 +225,14 @@ class QuickLane:
                 self._refused_until.append(kind.paused_until)
 
     def _is_open_to(self, kind: Kind) -> bool:
-        has_runs = self.untimed_runs or self._runs_elsewhere() or self._has_other_runs(kind)
+        has_runs = self._has_untimed_runs(kind) or self._runs_elsewhere() or self._has_other_runs(kind)
         return bool(has_runs) and self._clock() >= kind.paused_until
+
+    def _has_untimed_runs(self, kind: Kind) -> bool:
+        # A program's own runs can be short, so only an overdue one is worth a guess above the limit.
+        if self.untimed_runs > (0 if kind.is_quick else len(self.own_runs)):
+            return True
+        return any(self._clock() - each >= QUICK_SECONDS for each in self.own_runs[:1])
 
     def _has_other_runs(self, kind: Kind) -> bool:
         if len(self._present) == (kind in self._present):

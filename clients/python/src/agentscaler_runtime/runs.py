@@ -10,13 +10,19 @@ from agentscaler_runtime.signature import Signature
 _CONTROL_ROUTES = re.compile(
     r"(?:"
     r"/tasks/[^/]+(:cancel|:subscribe|/pushNotificationConfigs)"  # A2A over HTTP+JSON, as its JSON-RPC methods
-    # LangGraph Server and Agent Development Kit (ADK). These can wait for a run, an embedding or a remote store.
-    r"|/runs(/[^/]+)?/cancel|/store/items/search|/threads/[^/]+/(history|stream/events)"
+    # LangGraph Server
+    r"|/runs(/[^/]+)?/cancel|/(assistants|threads|runs/crons)/(search|count)|/store/(items/search|namespaces)"
+    r"|/threads/[^/]+/(history|state/checkpoint|stream/events)|/assistants/[^/]+/versions"
+    # Agent Development Kit (ADK)
     r"|/apps/[^/]+/users/[^/]+/sessions(/[^/]+(/artifacts|/rewind)?)?"
-    r"|/gradio_api/stream/[^/]+(/close)?|/socket\.io"  # the packets of an open connection, including its heartbeats
+    # Gradio, and the packets of Socket.IO's polling transport, which include its heartbeats
+    r"|/gradio_api/(cancel|reset|stream/[^/]+(/close)?)|/socket\.io"
     r")/?\Z"
 )
-"""Routes that start no work, and that the quick lane would not serve as well. They match under any path prefix."""
+"""Routes that start no work. They match under any path prefix.
+
+Do not remove one that the quick lane would serve. A program with its own middleware has only `Runs.include`.
+"""
 
 
 @dataclass(frozen=True, slots=True)

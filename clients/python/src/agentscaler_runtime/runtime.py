@@ -287,6 +287,8 @@ class Runtime:
         status, timed, outer_run = "error", admission.timed, is_in_run.get()
         is_in_run.set(True)
         self._limiter.lane.untimed_runs += timed is None
+        if admission is ORDINARY:
+            self._limiter.lane.own_runs.append(arrived_at + wait_seconds)
         try:
             yield run
             status = "error" if run.failed else "success"
@@ -295,6 +297,8 @@ class Runtime:
             reservation_of_run.set(outer)
             self.breaker.cancel_reservation(reservation)
             self._limiter.lane.untimed_runs -= timed is None
+            if admission is ORDINARY:
+                self._limiter.lane.own_runs.remove(arrived_at + wait_seconds)
             if not run.is_quick:
                 self.metrics.count_run(status, time.monotonic() - arrived_at)
             else:

@@ -1,0 +1,76 @@
+"""Run the unchanged tests of the last two releases against today's Python runtime. Arguments go to pytest.
+
+The tests stand for the programs that users wrote against those releases. They come from the Git history, so no change
+can edit them. They read the documents of their own release.
+"""
+
+# ruff: noqa: S603, S607, T201 (a command that runs the developer's own git, tar and pytest)
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final
+
+ROOT: Final = Path(__file__).parents[1]
+SOURCE, TESTS = "clients/python/src", "clients/python/tests"
+NO_HISTORY: Final = 77
+"""The exit status if no test has failed, but the clone lacks a release. Automake uses it for a skipped test."""
+TIMEOUT_SECONDS: Final = 900
+
+
+@dataclass(frozen=True, slots=True)
+class Release:
+    """A released commit, and the reason for each of its tests that does not run."""
+
+    version: str
+    commit: str
+    exceptions: Mapping[str, str] = field(default_factory=dict)
+
+
+RELEASES: Final = (
+    Release(
+        "0.3.0",
+        "384620d85ccf108edc5f6c55ff9f3f69fe085ef7",
+        {
+            "test_contract.py::test_the_table_and_the_scrape_name_the_same_metrics": (
+                "It forbids new metrics, and 0.4.0 added three. The next test checks that the old ones remain."
+            ),
+        },
+    ),
+    Release("0.4.0", "349383e49d412dd924d4f355b8f87ace83872bda"),
+)
+
+
+def main(arguments: Sequence[str], releases: Sequence[Release] = RELEASES, root: Path = ROOT) -> int:
+    """Test each release that the clone has, and return the exit status."""
+    failed = missing = False
+    for release in releases:
+        if subprocess.run(["git", "cat-file", "-e", release.commit], cwd=root, check=False).returncode:
+            print(f"NOT RUN: the tests of {release.version}. This clone lacks its commit. Run `git fetch --unshallow`.")
+            missing = True
+        else:
+            failed |= not _passes(release, arguments, root)
+    return 1 if failed else NO_HISTORY if missing else 0
+
+
+def _passes(release: Release, arguments: Sequence[str], root: Path) -> bool:
+    exceptions = (f"  except {test}: {reason}" for test, reason in release.exceptions.items())
+    print(f"The tests of {release.version}", *exceptions, sep="\n", flush=True)
+    archive = subprocess.check_output(["git", "archive", release.commit, ".", f":!{SOURCE}"], cwd=root)
+    with tempfile.TemporaryDirectory(prefix="agentscaler-released-") as tree:
+        subprocess.run(["tar", "--extract", "--file=-"], input=archive, cwd=tree, check=True)
+        Path(tree, SOURCE).symlink_to(root / SOURCE)
+        deselected = (f"--deselect={TESTS}/{test}" for test in release.exceptions)
+        command = [sys.executable, "-m", "pytest", "--quiet", *deselected, *arguments, TESTS]
+        env = {**os.environ, "PYTHONPATH": str(root / SOURCE)}  # also for the programs that tests start
+        return subprocess.run(command, cwd=tree, env=env, timeout=TIMEOUT_SECONDS, check=False).returncode == 0
+
+
+if __name__ == "__main__":
+    sys.exit(main(sys.argv[1:]))
