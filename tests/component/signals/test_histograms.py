@@ -50,17 +50,21 @@ def saturated(labels: dict[str, str]) -> Stage:
     return stage
 
 
-@pytest.mark.parametrize(("target", "health"), [(5.0, Health.FRESH), (10.0, Health.FRESH), (30.0, Health.INVALID)])
+@pytest.mark.parametrize(
+    ("quantile", "target", "value"),
+    [(0.95, 10.0, 47.0), (0.95, 30.0, 47.0), (0.95, 60.0, None), (0.6, 5.0, 10.0), (0.6, 30.0, None)],
+)
 async def test_above_the_highest_bucket_a_latency_is_only_a_lower_bound(
-    prometheus: Prometheus, target: float, health: Health
+    prometheus: Prometheus, quantile: float, target: float, value: float | None
 ) -> None:
     prometheus.backfill(saturated(LABELS).text)
     signals = collector(prometheus.url)
-    observation = (await signals.collect([request(latency_target_seconds=target)], NOW))["agents/researcher"]
+    wanted = request(latency_quantile=quantile, latency_target_seconds=target)
+    observation = (await signals.collect([wanted], NOW))[wanted.uid]
     await signals.close()
     latency = observation.signal(SignalName.LATENCY)
-    assert latency.health is health
-    assert latency.value == (10.0 if health is Health.FRESH else None)
+    assert latency.health is (Health.FRESH if value else Health.INVALID)
+    assert latency.value == pytest.approx(value)
     assert Reason.HISTOGRAM_SATURATED in dict(observation.problems)
     assert "10 s" in dict(observation.problems)[Reason.HISTOGRAM_SATURATED]
 

@@ -272,7 +272,7 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
     if health is None:
         health, detail = Health.FRESH, reading.note
         if reading.kind is Kind.QUANTILE:
-            health, detail = _assess_quantile(view, reading, value, problems)
+            value, health, detail = _assess_quantile(view, reading, value, problems)
     return Signal(None if health in {Health.INVALID, Health.ERROR} else value, health, observed_at, detail)
 
 
@@ -331,34 +331,49 @@ def _is_idle(view: View, reading: Reading) -> tuple[bool, str]:
     return True, ""
 
 
-def _assess_quantile(view: View, reading: Reading, value: float, problems: list[tuple[str, str]]) -> tuple[Health, str]:
+def _assess_quantile(
+    view: View, reading: Reading, value: float, problems: list[tuple[str, str]]
+) -> tuple[float, Health, str]:
+    """Return a quantile with its health and detail. If the buckets cannot locate it, the value is a lower bound."""
     scope, row = reading.count_rows[0]
     count = view.rows[scope].get(row, 0.0)
-    detail = reading.note
-    if count < ENOUGH:
-        detail = f"{detail}; n = {count:.0f}" if detail else f"n = {count:.0f}"
-    name = reading.signal.value
+    mean = view.rows[scope].get(reading.sum_row, 0.0) / count if count > 0 else 0.0
+    target = reading.target or 0.0
+    if (bound := _exceeded_bound(view, reading, value, problems)) is not None:
+        where = f"above the highest bucket ({bound:g} s)"
+    elif bucket := _wide_bucket(view, reading, value, problems):
+        bound, mean = bucket[0], min(mean, bucket[1])
+        where = f"in the bucket from {bound:g} to {bucket[1]:g} s"
+    else:
+        few = f"n = {count:.0f}" if count < ENOUGH else ""
+        return value, Health.FRESH, "; ".join(filter(None, (reading.note, few)))
+    # The mean does not depend on the buckets, so it shows a plain miss, and whether that miss shrinks.
+    if max(bound, target) < mean < inf:
+        return mean, Health.FRESH, f"at least the mean duration; {where}"
+    if bound < target:
+        return value, Health.INVALID, f"{where}; the objective cannot be evaluated"
+    return value, Health.FRESH, f"at least {bound:g} s, the highest bucket"
+
+
+def _exceeded_bound(view: View, reading: Reading, value: float, problems: list[tuple[str, str]]) -> float | None:
+    """Return the highest finite bucket bound if the quantile is above it. Prometheus then returns that bound."""
     bound = view.slow[reading.scope].get(f"saturated:{reading.row}")
+    if reading.signal is SignalName.LATENCY and view.latency_bounds[-1:] == (value,):
+        bound = value  # The slow row can be a minute late.
     if bound is None or value < bound:
-        return _assess_bucket(view, reading, value, problems) or (Health.FRESH, detail)
-    problems.append(
-        (
-            Reason.HISTOGRAM_SATURATED,
-            (
-                f"{name} is above the highest histogram bucket ({bound:g} s), so only a lower bound is known. "
-                "Add larger buckets."
-            ),
-        )
+        return None
+    message = (
+        f"{reading.signal.value} is above the highest histogram bucket ({bound:g} s), so only a lower bound is known. "
+        "Add larger buckets."
     )
-    if reading.target is not None and bound < reading.target:
-        return Health.INVALID, f"above the highest bucket ({bound:g} s); the objective cannot be evaluated"
-    return Health.FRESH, f"at least {bound:g} s, the highest bucket"
+    problems.append((Reason.HISTOGRAM_SATURATED, message))
+    return bound
 
 
-def _assess_bucket(
+def _wide_bucket(
     view: View, reading: Reading, value: float, problems: list[tuple[str, str]]
-) -> tuple[Health, str] | None:
-    """Check whether the objective falls inside a wide bucket. Return None if the quantile is usable.
+) -> tuple[float, float] | None:
+    """Return the bounds of a wide bucket that contains both the objective and the quantile.
 
     Within a bucket, a quantile is a linear interpolation. Comparing it with a bucket's bound is exact.
     """
@@ -375,6 +390,4 @@ def _assess_bucket(
         "Add buckets near the objective."
     )
     problems.append((Reason.HISTOGRAM_COARSE, message))
-    if below < value < above:
-        return Health.INVALID, f"in the bucket {bucket}; the objective cannot be evaluated"
-    return None
+    return (below, above) if below < value < above else None

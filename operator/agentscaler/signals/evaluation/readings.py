@@ -22,6 +22,8 @@ from agentscaler.signals.query.request import SignalRequest
 from agentscaler.signals.query.templates import REQUEST_RATES
 
 _HIGHEST: Final = sys.float_info.max
+_ABOVE_MEAN: Final = 0.9
+"""From this quantile on, only extreme outliers can lift the mean duration above the quantile."""
 _NOT_EXPORTED: Final = "neither the framework preset nor an override defines a metric for it"
 _NO_SERIES: Final = "no series"
 """The start of the detail of a signal that no pod exports."""
@@ -69,6 +71,8 @@ class Reading:
     note: str = ""
     absent: str = _NO_SERIES
     target: float | None = None
+    sum_row: str = ""
+    """The sum of a quantile's observations, if their mean can serve as its lower bound."""
     error: QueryError | None = None
     partial: str = ""
     elsewhere: bool = False
@@ -185,6 +189,7 @@ def _quantiles(place: _Place, request: SignalRequest, window: int) -> list[Readi
                 busy_row=busy,
                 uncounted="runs ended, but none succeeded",
                 target=request.latency_target_seconds,
+                sum_row=window_row("latencySum", window) if request.latency_quantile >= _ABOVE_MEAN else "",
             )
         )
     return result

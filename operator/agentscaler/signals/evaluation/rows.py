@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -12,7 +13,7 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.evaluation import distribution
 from agentscaler.signals.query import containers
 from agentscaler.signals.query.promql import OBJECT, SIGNAL
-from agentscaler.signals.query.templates import LOST
+from agentscaler.signals.query.templates import LATENCY_BOUND, LOST
 
 MALFORMED: Final = (KeyError, TypeError, ValueError, IndexError, AttributeError)
 """The exceptions that parsing a malformed result row can raise."""
@@ -80,8 +81,11 @@ def parse_slow(response: QueryResponse, server: Server) -> Rows:
         result = Rows(buckets=distribution.parse(response.result, server.namespace_label))
         for row in response.result:
             labels: dict[str, Any] = row["metric"]
-            if labels[SIGNAL] != distribution.ROW:
-                key = (labels.get(server.namespace_label, ""), labels.get(OBJECT, ""))
+            key = (labels.get(server.namespace_label, ""), labels.get(OBJECT, ""))
+            if labels[SIGNAL] == LATENCY_BOUND:
+                with suppress(KeyError, ValueError):  # One agent's bad label must not affect the other objects.
+                    result.values.setdefault(key, {})[f"{LATENCY_BOUND}:{labels['le']}"] = float(labels["le"])
+            elif labels[SIGNAL] != distribution.ROW:
                 result.values.setdefault(key, {})[labels[SIGNAL]] = float(row["value"][1])
     except MALFORMED:
         return Rows()

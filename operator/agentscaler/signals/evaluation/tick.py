@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping, Sequence
+from math import isfinite
 from typing import Any
 
 from agentscaler.catalog.metrics import Metrics
@@ -15,7 +16,7 @@ from agentscaler.signals.evaluation.rows import Key, Rows
 from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.query.plan import Plan, Query
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler.signals.query.templates import COPIES
+from agentscaler.signals.query.templates import COPIES, LATENCY_BOUND
 
 Faults = tuple[tuple[Query, QueryError | str], ...]
 """The queries of a namespace that failed, or whose response was incomplete for the given reason."""
@@ -134,14 +135,15 @@ class Tick:
             metrics = own.metrics if own else self.plan.preset
             duration_scope = scope if own and "buckets" in own.sources else 0
             buckets = _in_seconds(slow.buckets(queries, duration_scope, key), metrics)
+            slow_rows = (slow.rows(queries, 0, key), slow.rows(queries, scope, key) if own else empty)
             view = health.View(
                 now,
                 limits,
                 (self.rows[0][key], self.rows[scope][key] if own else empty),
-                (slow.rows(queries, 0, key), slow.rows(queries, scope, key) if own else empty),
+                slow_rows,
                 (_blind(faults, 0), _blind(faults, scope) if own else "") if faults else ("", ""),
                 "newest" in asked,
-                tuple(bound for bound, _ in buckets) if _same_buckets(metrics) else (),
+                _latency_bounds(metrics, buckets, slow_rows[1 if own else 0]),
                 own.error if own else None,
                 self._missing_pods(key, departures.get(request.uid, NO_DEPARTURES)),
             )
@@ -186,10 +188,15 @@ def _blind(faults: Faults, scope: int) -> str:
     return ""
 
 
-def _same_buckets(metrics: Metrics) -> bool:
-    """Return whether duration and latency come from one histogram, and so have the same bucket bounds."""
+def _latency_bounds(metrics: Metrics, durations: distribution.Shares, slow: Mapping[str, float]) -> tuple[float, ...]:
+    """Return the finite bucket bounds of the latency histogram, in seconds and ascending order."""
     duration, latency = metrics.duration, metrics.successful_duration
-    return duration is not None and latency is not None and duration.name == latency.name
+    if duration is None or latency is None:
+        return ()
+    if duration.name == latency.name:
+        return tuple(bound for bound, _ in durations)
+    bounds = (bound for row, bound in slow.items() if row.startswith(LATENCY_BOUND) and isfinite(bound))
+    return tuple(sorted(bound * latency.scale for bound in bounds))
 
 
 def _in_seconds(buckets: distribution.Shares, metrics: Metrics) -> distribution.Shares:

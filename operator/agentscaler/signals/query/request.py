@@ -48,7 +48,7 @@ class SignalRequest:
     latency_quantile: float | None = None
     """None if there is no latency objective, in which case latency is not queried."""
     latency_target_seconds: float | None = None
-    """If set, a saturated histogram that ends below this objective is Invalid instead of a lower bound."""
+    """If set, a latency that has only a lower bound below this objective is Invalid."""
     overrides: tuple[Override, ...] = ()
     external_template: str = ""
     """The name of a demand template of the server. Empty if there is no external demand."""

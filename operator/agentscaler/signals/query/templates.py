@@ -28,6 +28,8 @@ JOBS: Final = "scrapes"
 """Row that exists if several jobs scrape one pod."""
 COPIES: Final = "copies"
 """Row that exists if one target has several `up` series: a label that the operator does not know duplicates them."""
+LATENCY_BOUND: Final = "latencyBound"
+"""Row for each bucket of the latency histogram, if the run durations come from another one."""
 UP: Final = Metric("up", MetricKind.GAUGE)
 REQUEST_RATES: Final = sorted(
     ((name, CATALOGUE[name].window) for name in carried_by("requests") if CATALOGUE[name].pods == "sum"),
@@ -182,7 +184,7 @@ def errors(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
             share = f"clamp(1 - {d.per_object('avg', d.per_pod(d.rate(m.success_ratio, window), within='avg'))}, 0, 1)"
         else:
             continue
-        items.append(Item(window_row(S.ERROR_RATIO, window), frozenset(fields), share))
+        items.append(Item(window_row(S.ERROR_RATIO, window), frozenset(fields), share, frozenset({"failed_requests"})))
     return items
 
 
@@ -263,6 +265,9 @@ def quantiles(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item]
             items.append(Item(row, fields, d.quantile(metric, quantile, window)))
         count = d.per_object("sum", d.per_pod(d.histogram_part(metric, "count", window)))
         items.append(Item(window_row(f"{signal.value}Count", window), fields, f"({count} * {window})"))
+        if signal is S.LATENCY:
+            total = d.per_object("sum", d.per_pod(d.histogram_part(metric, "sum", window)))
+            items.append(Item(window_row("latencySum", window), fields, f"({total} * {window})"))
     if m.queue_wait:
         items += [
             Item(
@@ -292,12 +297,15 @@ def saturation(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item
 
 
 @along
-def buckets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
+def buckets(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """Build the rows for the distribution of run durations: classic rows by `le`, or one native histogram."""
     if not m.duration:
         return []
-    classic, native = d.buckets(m.duration, d.server.window(BUCKET_WINDOW_SECONDS))
-    return [Item(BUCKETS, frozenset({"duration"}), d.either(classic, native))]
+    window, latency = d.server.window(BUCKET_WINDOW_SECONDS), m.successful_duration
+    items = [Item(BUCKETS, frozenset({"duration"}), d.either(*d.buckets(m.duration, window)))]
+    if wanted.latency and latency and latency.name != m.duration.name:
+        items.append(Item(LATENCY_BOUND, frozenset({"successful_duration"}), d.buckets(latency, window)[0]))
+    return items
 
 
 FAMILIES: Final[tuple[Family, ...]] = (
