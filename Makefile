@@ -170,6 +170,7 @@ lock: ## Upgrade the dependencies and rewrite the lock files
 	$(COMPILE) -c requirements/dev.lock -o e2e/agents/reference/requirements.lock clients/python/pyproject.toml e2e/agents/reference/requirements.in
 	$(COMPILE) -o e2e/agents/aiecs/requirements.lock e2e/agents/aiecs/requirements.in
 	$(COMPILE) -o e2e/agents/celery/requirements.lock e2e/agents/celery/requirements.in
+	$(COMPILE) -o e2e/agents/fastapi/requirements.lock e2e/agents/fastapi/requirements.in
 	$(COMPILE) -o e2e/agents/gunicorn/requirements.lock e2e/agents/gunicorn/requirements.in
 	$(COMPILE) -o benchmarks/gate/openai.lock benchmarks/gate/openai.in
 	$(COMPILE) -c requirements/dev.lock -o benchmarks/live/pods/requirements.lock benchmarks/live/pods/requirements.in
