@@ -156,6 +156,7 @@ SERVICE_ROW: Final = (
         "Completed and rejected runs",
         {
             "{{status}}": rate("agent_requests_total", "status", AGENTS),
+            "quick requests: {{status}}": rate("agent_quick_requests_total", "status", AGENTS),
             "rejected: {{reason}}": rate("agent_rejected_total", "reason", AGENTS),
         },
         unit="ops",
@@ -170,7 +171,10 @@ PROVIDER_ROW: Final = (
     Panel(
         "Model provider calls",
         {
-            "calls: {{outcome}}": rate("agent_upstream_calls_total", "outcome", AGENTS),
+            # Only the egress proxy also counts the calls that are refused with 4xx, as with a revoked key.
+            "calls: {{outcome}}": " or on () ".join(
+                rate(f"agent_{each}_calls_total", "outcome", AGENTS) for each in ("provider", "upstream")
+            ),
             "errors: {{kind}}": rate("agent_upstream_errors_total", "kind", AGENTS),
         },
         unit="ops",

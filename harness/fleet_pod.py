@@ -242,8 +242,10 @@ def _env_value(entry: Mapping[str, Any], metadata: Mapping[str, Any]) -> str:
     if "valueFrom" not in entry:
         return str(entry.get("value", ""))
     path = entry["valueFrom"].get("fieldRef", {}).get("fieldPath")
+    if path == "status.podIPs":
+        return "127.0.0.1"
     if path not in {"metadata.name", "metadata.namespace", "metadata.uid"}:
-        raise UnsupportedPodError(f"env {entry['name']}: valueFrom supports only metadata.name, namespace and uid")
+        raise UnsupportedPodError(f"env {entry['name']}: valueFrom supports only metadata.name, namespace, uid and IPs")
     return str(metadata[path.removeprefix("metadata.")])
 
 

@@ -129,7 +129,7 @@ def test_hayhooks_runs_are_counted_limited_streamed_and_drained(pod: Pod) -> Non
     pod.wait_for_metric(SUCCESSES, WORKERS + 1)
 
 
-def test_lfx_executes_one_run_at_a_time_and_a_failed_stream_counts_as_a_success(pod: Pod) -> None:
+def test_lfx_executes_one_run_at_a_time_and_a_failed_stream_counts_as_an_error(pod: Pod) -> None:
     python = pod.python(
         "langflow",
         LANGFLOW_API_KEY=KEY,
@@ -141,7 +141,7 @@ def test_lfx_executes_one_run_at_a_time_and_a_failed_stream_counts_as_a_success(
     assert pod.send(f"{flow}/run", {"input_value": REFUSED}).result().status_code == 500
     pod.wait_for_metric(ERRORS, 1)
     assert '"event": "error"' in pod.send(f"{flow}/stream", {"input_value": REFUSED}).result().text
-    pod.wait_for_metric(SUCCESSES, 1)
+    pod.wait_for_metric(ERRORS, 2)
 
     runs = [pod.send(f"{flow}/{route}", {"input_value": "hello"}) for route in ("run", "stream", "run")]
     pod.wait_for_metric("agent_queue_depth", len(runs) - WORKERS)

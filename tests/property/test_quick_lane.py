@@ -300,6 +300,28 @@ def test_idle_connections_open_at_once_and_calls_keep_to_the_limit():
     play(scenario())
 
 
+@pytest.mark.parametrize("runs", [0, 8])
+def test_a_burst_of_tabs_connects_to_a_new_pod_and_leaves_room_for_runs(runs):
+    async def scenario():
+        pod = Pod(8)
+        await pod.fill(runs)
+        tabs = [pod.send("page", 2.25, can_idle=True) for _ in range(200)]
+        assert await pod.send("run", 1) is not None
+        assert max(await asyncio.gather(*tabs)) < (5 if runs else 2.5)
+
+    play(scenario())
+
+
+def test_connections_that_stay_active_keep_to_the_size_of_the_queue():
+    async def scenario():
+        pod = Pod(2, queue_size=5)
+        await pod.send("voice", 60, can_idle=True)
+        waits = await asyncio.gather(*(pod.send("voice", 60, can_idle=True) for _ in range(10)))
+        assert waits.count(None) == 3
+
+    play(scenario())
+
+
 def test_one_idle_connection_does_not_let_in_a_burst_of_calls():
     async def scenario():
         pod = Pod(2)

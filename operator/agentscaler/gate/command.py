@@ -20,9 +20,11 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from agentscaler.gate import agent_proxy
 from agentscaler.gate.defaults import (
+    AGENT_IPS_VARIABLE,
     DRAIN_SECONDS,
     LARGEST_QUEUE,
     PODS_VARIABLE,
+    PROXIES_VARIABLE,
     QUEUE_SIZE,
     RUN_METHODS,
     RUN_PATHS,
@@ -79,6 +81,7 @@ def gate(words: Sequence[str]) -> None:
     )
     options = replace(_with_times(_with_peers(options, parsed), parsed), ignored_paths=tuple(parsed.ignore_path or ()))
     options = replace(options, caller_header=_caller_header(parsed), service=os.environ.get(SERVICE_VARIABLE, ""))
+    options = replace(options, pod_ips=_pod_ips(), trusted_proxies=os.environ.get(PROXIES_VARIABLE, ""))
     if parsed.memory_limit is not None:
         options = replace(options, memory_limit_bytes=parsed.memory_limit * 2**20)
     if parsed.egress_listen is not None or parsed.provider or parsed.never_hold:
@@ -117,6 +120,15 @@ def _stand_by(parsed: Namespace, listen: Address, admin: Address) -> None:
         )
     except OSError as error:
         _fail(f"Cannot listen: {error}. Check --listen and --admin.")
+
+
+def _pod_ips() -> tuple[str, ...]:
+    from ipaddress import ip_address  # noqa: PLC0415 (see the module)
+
+    try:
+        return tuple(str(ip_address(each)) for each in os.environ.get(AGENT_IPS_VARIABLE, "").replace(",", " ").split())
+    except ValueError as error:
+        _keep_agent_from_starting(f"{AGENT_IPS_VARIABLE}: {error}. Set it to 127.0.0.1, or remove it.")
 
 
 def _caller_header(parsed: Namespace) -> str | None:

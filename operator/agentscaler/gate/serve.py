@@ -87,6 +87,8 @@ class Options:
     """The header that names the client of a run, or None to serve runs in order of arrival."""
     service: str = ""
     """The identity of the service, or empty if it is unknown."""
+    pod_ips: tuple[str, ...] = ()
+    trusted_proxies: str = ""
 
 
 async def serve(options: Options) -> None:
@@ -97,7 +99,7 @@ async def serve(options: Options) -> None:
     """
     keep_requests_out_of_logs()
     keep_header_bytes()
-    agent = None if options.listen is None else Agent(options.agent)
+    agent = None if options.listen is None else Agent(options.agent, options.pod_ips, options.trusted_proxies)
     runtime = Runtime(
         settings_directory=options.settings_dir,
         defaults=Settings(workers=WorkerSettings(max_concurrent=options.workers)),
@@ -130,7 +132,7 @@ async def serve(options: Options) -> None:
         # The admin port opens last, because the agent's container starts as soon as it does.
         await stack.enter_async_context(Port(Admin(runtime, work, inbound).handle, options.admin, admin_budget, ADMIN))
         if inbound is not None:
-            log.info("Listening on %s and forwarding to %s.", options.listen, options.agent)
+            log.info("Listening on %s.", options.listen)
         await terminating.wait()
         if agent is not None:
             agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM

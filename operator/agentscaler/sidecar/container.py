@@ -18,6 +18,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
+from copy import deepcopy
 from dataclasses import replace
 from fnmatch import fnmatchcase
 from typing import Any, Final
@@ -25,7 +26,7 @@ from typing import Any, Final
 from agentscaler.api.gate import Gate
 from agentscaler.api.quantity import format_size
 from agentscaler.gate.cache_size import MIN_LIMIT_BYTES
-from agentscaler.gate.defaults import DRAIN_SECONDS, TERMINATION_LOG
+from agentscaler.gate.defaults import AGENT_IPS_VARIABLE, DRAIN_SECONDS, PROXIES_VARIABLE, TERMINATION_LOG
 from agentscaler.policy.gate_cache import memory_limit_bytes
 from agentscaler.sidecar.args import ADMIN, ADMIN_PORT, AGENT_PORT, DRAIN_COMMAND, EGRESS_PORT, LISTEN_PORT, GateArgs
 from agentscaler.sidecar.egress import Egress, EgressError, route_through_gate
@@ -105,7 +106,7 @@ def add_gate(
         agent_url = f"http://127.0.0.1:{_take_over_port(agent, gate, port, listen_port)}"
         args = replace(args, agent=agent_url, listen=f":{listen_port}", drain_seconds=_drain_seconds(agent, gate))
         sidecar = _sidecar(pod, gate, image, settings, egress, args=args)
-        sidecar["env"] = [*sidecar.get("env", ()), *identity(name)]
+        sidecar["env"] = [*sidecar.get("env", ()), *identity(name), *_connection_variables(agent)]
         _add_drain(pod, agent, sidecar, gate)
     agent["ports"] = [*(agent.get("ports") or ()), {"name": ADMIN_PORT_NAME, "containerPort": ADMIN_PORT}]
     _add_pull_secrets(pod, gate)
@@ -165,6 +166,15 @@ def _take_over_port(agent: Body, gate: Gate, port: int, listen_port: int) -> int
     _route_probes(agent, gate, port, listen_port=listen_port, agent_port=agent_port)
     agent["ports"] = _ports(agent, port, listen_port)
     return agent_port
+
+
+def _connection_variables(agent: Body) -> list[Body]:
+    """Return the variables that say how the gate connects to the agent. Those of the agent's container win."""
+    pod_ips = {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.podIPs"}}
+    variables = {
+        each["name"]: each for each in ({"name": AGENT_IPS_VARIABLE, "valueFrom": pod_ips}, *(agent.get("env") or ()))
+    }
+    return [deepcopy(variables[name]) for name in (AGENT_IPS_VARIABLE, PROXIES_VARIABLE) if name in variables]
 
 
 def _add_drain(pod: Body, agent: Body, sidecar: Body, gate: Gate) -> None:

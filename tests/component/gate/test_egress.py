@@ -497,3 +497,10 @@ async def test_drain_can_be_cancelled(gate: EgressGate, http_client: ClientSessi
             await until(http_client, f"{gate.admin_url}/readyz", ready)
     finally:
         await server.stop()
+
+
+async def test_a_revoked_key_is_counted(http_client: ClientSession, gate: EgressGate, provider: Provider) -> None:
+    provider.answers = [status(401)]
+    async with http_client.post(f"{gate.egress_url}/openai/v1/chat", json={}) as response:
+        assert response.status == 401
+    await metric(http_client, gate, 'agent_provider_calls_total{outcome="4xx",provider="openai"}', 1)

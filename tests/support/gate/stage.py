@@ -38,13 +38,15 @@ class Server:
         self.running = self.most = self.gone = 0
         self.go_on = asyncio.Event()
         self.received = 0
+        self.hosts = ["127.0.0.1"]
         app = web.Application(client_max_size=1 << 40)
         app.router.add_route("*", "/{path:.*}", self.handle)
         self._runner = web.AppRunner(app, handler_cancellation=True, auto_decompress=False)
 
     async def start(self, port: int) -> None:
         await self._runner.setup()
-        await web.TCPSite(self._runner, "127.0.0.1", port, reuse_address=True).start()
+        for host in self.hosts:
+            await web.TCPSite(self._runner, host, port, reuse_address=True).start()
 
     async def stop(self) -> None:
         await self._runner.cleanup()

@@ -63,7 +63,7 @@ class Gate:
         self.members.record(peer, Reply(name), self.clock())
         return peer
 
-    async def call(self, peer: Peer, call: Call, subject: str = "") -> Reply:
+    async def call(self, peer: Peer, call: Call, subject: str = "", _usual: str = "") -> Reply:
         self.calls.append(call)
         await asyncio.sleep(0)
         await self.may_reply.wait()
@@ -273,7 +273,7 @@ async def test_a_slow_scout_delays_one_run_per_pause_and_gets_its_worker_back(sc
 async def test_a_failing_scout_gets_no_runs(scouting: Gate) -> None:
     [peer] = scouting.members.ready()
     for _ in range(MAX_FAILURES):
-        scouting.offers.sent(peer)(500)
+        scouting.offers.ended(peer, succeeded=False)
     assert (await scouting.place(), scouting.calls) == ("self", [])
 
 

@@ -47,7 +47,7 @@ class FakeLink:
         self.may_reply = asyncio.Event()
         self.may_reply.set()
 
-    async def call(self, peer: Peer, call: Call, subject: str = "") -> Reply:
+    async def call(self, peer: Peer, call: Call, subject: str = "", _usual: str = "") -> Reply:
         self.calls.append((call, subject))
         await self.may_reply.wait()
         self.members.record(peer, reply := Reply(peer.address.host, ticket=self.ticket), 0)
@@ -171,7 +171,7 @@ def test_an_offer_reaches_the_peer_unchanged(offer: Offer) -> None:
 
 async def test_a_batch_that_a_free_peer_declines_does_not_block_the_client_behind_it(tasks: Tasks) -> None:
     class KeepsSpare:
-        async def call(self, _peer: Peer, _call: Call, subject: str) -> Reply:
+        async def call(self, _peer: Peer, _call: Call, subject: str, _usual: str) -> Reply:
             return Reply("peer", free=True, ticket="" if Offer.decode(subject).client == "batch" else "ticket")
 
     members, limiter = Members("own"), WorkerLimiter(1, 100, Metrics())

@@ -101,3 +101,11 @@ def test_template_hash_covers_the_gate_but_not_the_default_image() -> None:
     assert images[0]["metadata"] == images[1]["metadata"]
     assert [image_of(each["spec"]["template"]["spec"]) for each in images] == ["one", "two"]
     assert [each["name"] for each in images[0]["spec"]["template"]["spec"]["volumes"]] == ["agentscaler-settings"]
+
+
+@pytest.mark.parametrize("gate", [{}, {"portVariable": "PORT"}])
+def test_the_gate_gets_the_pods_addresses_unless_the_agent_names_another(gate: dict[str, str]) -> None:
+    variable = gated(pod(), **gate)["initContainers"][0]["env"][-1]
+    assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "status.podIPs"
+    own = [{"name": variable["name"], "value": "127.0.0.1"}, {"name": "FORWARDED_ALLOW_IPS", "value": "10.0.0.0/8"}]
+    assert gated(pod(env=[*own, {"name": "KEY", "value": "k"}]), **gate)["initContainers"][0]["env"][2:] == own

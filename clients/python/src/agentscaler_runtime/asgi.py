@@ -11,6 +11,7 @@ from typing import Any, Final
 from agentscaler_runtime import json_rpc, signature
 from agentscaler_runtime.errors import RejectedError
 from agentscaler_runtime.metrics import CONTENT_TYPE
+from agentscaler_runtime.outcome import Outcome
 from agentscaler_runtime.queued_request import QueuedRequest
 from agentscaler_runtime.quick_lane import Timed
 from agentscaler_runtime.run_queue import Admission
@@ -92,22 +93,29 @@ class Middleware:
                     timed.status = status
 
     async def _http(self, scope: Message, receive: Receive, send: Send, run: Run) -> int | None:
-        """Serve a request, and return its status."""
-        status: int | None = None
+        """Serve a request, and return its outcome as a status."""
+        outcome: Outcome | None = None
 
         async def watched_receive() -> Message:
             message = await receive()
             # A later disconnect proves nothing, because many clients close a stream at its last event.
-            if message["type"] == "http.disconnect" and status is None:
+            if message["type"] == "http.disconnect" and outcome is None:
                 run.abandon()
             return message
 
         async def watched_send(message: Message) -> None:
-            nonlocal status
-            status = message.get("status", status)
+            nonlocal outcome
+            if message["type"] == "http.response.start":
+                message = {**message, "headers": list(message.get("headers", ()))}  # they can be an iterator
+                outcome = Outcome(message["status"], _headers(message).get)
+            elif outcome is not None:
+                outcome.feed(message.get("body", b""))
             await send(message)
 
         await self._app(scope, watched_receive, watched_send)
+        status = None if outcome is None else outcome.conclude()
+        if status is not None and status >= 500:
+            run.fail()
         return status
 
     async def _socket(
@@ -147,8 +155,6 @@ class Middleware:
     def _wrap_send(self, scope: Message, run: Run, send: Send) -> Send:
         async def forward(message: Message) -> None:
             if message["type"] == "http.response.start":
-                if message["status"] >= 500:
-                    run.fail()
                 waited = (b"x-queue-wait-seconds", f"{run.queue_wait_seconds:.3f}".encode())
                 headers = [*message.get("headers", ()), waited]
                 if _is_http1(scope) and self._runtime.should_close_connection(run):
@@ -165,7 +171,7 @@ async def _examine(scope: Message, receive: Receive) -> tuple[signature.Signatur
     route = signature.route_of(scope["path"])
     if scope["type"] != "http":
         return signature.of_socket(route), receive
-    headers = {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in scope.get("headers", ())}
+    headers = _headers(scope)
     received: deque[Message] = deque()
     prefix, more = b"", json_rpc.is_examined(headers.get)
     while more and json_rpc.needs_more(prefix):
@@ -180,6 +186,10 @@ async def _examine(scope: Message, receive: Receive) -> tuple[signature.Signatur
         return None, replay
     query = scope.get("query_string", b"").decode("latin-1")
     return signature.of_request(scope["method"], route, query, headers.get, prefix), replay
+
+
+def _headers(message: Message) -> dict[str, str]:
+    return {name.decode("latin-1").lower(): value.decode("latin-1") for name, value in message.get("headers", ())}
 
 
 def _size(message: Message) -> int:

@@ -55,6 +55,11 @@ class Kind:
         return not self.overdue and (self.was_quick or min(self.seconds, default=0.0) < bound)
 
     @property
+    def may_fall_idle(self) -> bool:
+        """Whether these are connections that are not known to stay active, such as those of a page's open tabs."""
+        return self.signature.can_idle and (self.is_quick or self.may_be_quick)
+
+    @property
     def keeps_workers(self) -> bool:
         """Whether a quick request could wait long for the workers that this kind has or gets."""
         return bool(self.overdue) or self.signature.can_idle or not self.is_quick

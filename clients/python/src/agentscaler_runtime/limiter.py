@@ -18,6 +18,8 @@ from agentscaler_runtime.run_queue import ORDINARY, Admission, RunQueue, Waiter
 _RETRY_QUEUE_FULL_SECONDS = 1.0
 _QUICK_QUEUE = 100
 """The room for quick requests in a queue that is full of runs."""
+_CONNECTIONS_PER_RUN = 10
+"""How many times larger the queue is for connections that may fall idle. All tabs reconnect after a restart."""
 QUEUE_SECONDS = 30.0
 
 
@@ -240,6 +242,9 @@ class WorkerLimiter:
             ranked = sorted((each for each in timed if each.kind in kinds), key=self.lane.share)
             if not any(self._pass(each, timed[each]) for each in ranked):
                 return
+            for each in ranked:  # connections need no place, so hundreds of them need not be ranked again and again
+                if each.phase is Phase.WAITING and each.kind.signature.can_idle and self.lane.admits(each.kind):
+                    self._pass(each, timed[each])
 
     def _fill_workers(self) -> None:
         while (waiter := self._next()) is not None or self._early:
@@ -377,7 +382,10 @@ class WorkerLimiter:
         size = max(self._queue_size, min(self._recent_starts(self._clock()), self.largest_queue))
         if len(self.queue) < size:
             return False
-        return len(self.queue) - (self.lane.waiting if waiter.is_run else _QUICK_QUEUE) >= size
+        if (timed := waiter.admission.timed) is not None and timed.kind.may_fall_idle:
+            size += (_CONNECTIONS_PER_RUN - 1) * self._queue_size
+            return len(self.queue) - (0 if waiter.is_run else _QUICK_QUEUE) >= size
+        return len(self.queue) - (self.lane.waiting_beside_runs if waiter.is_run else _QUICK_QUEUE) >= size
 
     def _running_in_pod(self) -> int:
         return self._running if self.pod is None else self._running + self.pod.running_elsewhere

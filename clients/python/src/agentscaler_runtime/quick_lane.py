@@ -9,7 +9,7 @@ by at most `places`. The last place is for a kind without a request in the agent
 free.
 
 A connection of a kind that falls idle at once needs no place, because the messages of open connections have no limit
-either. Its bound is `CONNECTIONS_PER_SAMPLE` times `SAMPLES` for each kind.
+either. Its bound is `CONNECTIONS_PER_SAMPLE` times the square of `SAMPLES` for each kind.
 """
 
 import math
@@ -29,7 +29,8 @@ MAX_KINDS: Final = 1024
 MIN_PLACES: Final = 3
 """A pod that has no room for another run still has to serve stops and quick tools."""
 CONNECTIONS_PER_SAMPLE: Final = 8
-"""How many connections can open at once for each one that was measured. One idle tab says little about a burst."""
+"""How many connections can open at once after one was measured. One idle tab says little about a burst, and several
+say much, so the bound grows with the square of their number."""
 FAMILY_GUESSES: Final = 2
 """The most guesses for one family of kinds, so that endless new names leave a guess for the first stop."""
 PAUSE_SECONDS, REFUSED_GUESS_SECONDS = 30.0, 600.0
@@ -126,6 +127,11 @@ class QuickLane:
         return sum(each.waiting for each in list(self._present) if each.waiting and self.expects_place(each))
 
     @property
+    def waiting_beside_runs(self) -> int:
+        """The number of waiting requests that take no room from the runs in the queue."""
+        return sum(x.waiting for x in self._present if x.waiting and (x.may_fall_idle or self.expects_place(x)))
+
+    @property
     def is_passing(self) -> bool:
         """Whether a request has a place and has not become a run."""
         return any(each.phase is Phase.PASSING for each in self._placed)
@@ -146,7 +152,7 @@ class QuickLane:
     def admits(self, kind: Kind) -> bool:
         """Return whether a request may pass now."""
         if kind.signature.can_idle and kind.is_quick:
-            return kind.running < CONNECTIONS_PER_SAMPLE * len(kind.seconds) and self._clock() >= kind.paused_until
+            return kind.running < CONNECTIONS_PER_SAMPLE * len(kind.seconds) ** 2 and self._clock() >= kind.paused_until
         if not self._is_open_to(kind) or len(self._placed) >= self.places - bool(kind.running):
             return False
         return kind.is_quick or (not kind.running and self._may_guess(kind, self._placed))

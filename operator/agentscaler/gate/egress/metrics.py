@@ -13,7 +13,12 @@ from prometheus_client import CollectorRegistry, Counter, Gauge
 from agentscaler.gate.egress.token_usage import TokenLedger, TokenUsage
 from agentscaler_runtime import Provider
 
-OUTCOMES: Final = ("success", "429", "5xx", "timeout")
+OUTCOMES: Final = ("success", "429", "4xx", "5xx", "timeout")
+
+
+def client_error(status: int | None) -> str | None:
+    """Return the outcome of a call that no breaker counts, such as one with an exhausted quota or a revoked key."""
+    return "429" if status == 429 else "4xx" if status in range(400, 500) else None
 
 
 class EgressMetrics:

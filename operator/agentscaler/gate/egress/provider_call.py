@@ -25,7 +25,7 @@ from yarl import URL
 from agentscaler.gate.egress.call_timeout import MAX_HOLD_HEADER
 from agentscaler.gate.egress.follow_up import FollowUps
 from agentscaler.gate.egress.hold import Hold
-from agentscaler.gate.egress.metrics import EgressMetrics
+from agentscaler.gate.egress.metrics import EgressMetrics, client_error
 from agentscaler.gate.egress.provider_error import ResponseStart
 from agentscaler.gate.egress.recipient import Recipient
 from agentscaler.gate.egress.socket_responses import SocketResponses
@@ -126,8 +126,7 @@ class ProviderCall:
             what = f"Provider {self._provider.name} did not respond within {self._timeout_seconds:g} s."
             return self._error(504, f"{what} To wait longer, raise spec.gate.callTimeoutSeconds.")
         finally:
-            # An exhausted quota has no outcome for the breaker, but users should see it here.
-            if call is not None and (outcome := call.outcome or ("429" if call.status == 429 else None)):
+            if call is not None and (outcome := call.outcome or client_error(call.status)):
                 self._metrics.calls.labels(self._provider.name, outcome).inc()
 
     async def _send(self, call: Call) -> web.StreamResponse | None:

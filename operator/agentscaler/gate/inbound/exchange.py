@@ -54,6 +54,18 @@ class Exchange:
         """Return the status that the client got from upstream. It is None for a response of this gate's own."""
         return self.response.status if self.response.prepared else None
 
+    def final_status(self, handled: web.StreamResponse | None = None) -> int | None:
+        """Return the outcome of a run that has ended, as a status. It is None if the client left without a response.
+
+        Args:
+            handled: The result of the transfer, unless that was interrupted.
+        """
+        if handled is not None and handled.status >= 500:
+            return handled.status
+        if self.progress.outcome is not None:
+            return self.progress.outcome.conclude()
+        return None if handled is None else handled.status
+
     def close(self) -> None:
         """Close the client's connection. Buffered data is still sent."""
         if (transport := self.request.transport) is None or transport.is_closing():

@@ -39,8 +39,18 @@ class MemberRelay(AgentRelay):
         self._from_peer = from_peer
 
     def ran(self, status: int) -> None:
-        """Record the status of a run for the pod's health."""
+        """Record the outcome of a run for the pod's health."""
         self._group.ran(status)
+
+    async def transfer(self, exchange: Exchange) -> web.StreamResponse:
+        """Let the agent serve the request, and measure how long a run takes."""
+        if not exchange.is_run or exchange.can_idle:
+            return await super().transfer(exchange)
+        ended = self._group.pace.started(exchange.route)
+        try:
+            return await super().transfer(exchange)
+        finally:
+            ended(exchange.response.prepared and exchange.run is not None and not exchange.run.is_quick)
 
     def open(self, exchange: Exchange, peer_headers: tuple[str, ...] = ()) -> Awaitable[ClientResponse]:
         """Send the request, and wait for the response headers."""
@@ -95,7 +105,7 @@ class PeerRelay(Relay):
         self._peer = peer
         self._forwarded = forwarded
         self._rebalance = rebalance
-        self._answered = group.sent(peer) if forwarded.ticket else None
+        self._answered = group.offers.sent(peer) if forwarded.ticket else None
 
     async def transfer(self, exchange: Exchange) -> web.StreamResponse:
         """Let the peer serve the request.
@@ -103,20 +113,19 @@ class PeerRelay(Relay):
         Raises:
             NotSentError: The request is untouched, and can still go elsewhere.
         """
-        status = None
+        handled = None
         try:
-            try:
-                handled = await super().transfer(exchange)
-            except RefusedError:
-                why = "The request was not started because the pod that it was sent to has restarted."
-                handled = refusal(503, why, 1)
-            status = handled.status
-            return handled
+            handled = await super().transfer(exchange)
+        except RefusedError:
+            handled = refusal(503, "The request was not started because the pod that it was sent to has restarted.", 1)
         finally:
-            self._report(status)
+            self._report(status := exchange.final_status(handled))
+            if self._forwarded.ticket and status is not None:
+                self._group.ran_at(self._peer, status)
+        return handled
 
     def _report(self, status: int | None) -> None:
-        """Report the status of a run that the peer has taken, or None if its client left. Only the first counts."""
+        """End the wait for the response to an offered run. The status is None if its client left."""
         if (answered := self._answered) is not None:
             self._answered = None
             answered(status)

@@ -12,6 +12,7 @@ from agentscaler.gate.protocols.events import Event, Events, is_heartbeat
 from agentscaler.gate.protocols.sse_sessions import SseSession, response_in, session_key
 from agentscaler.gate.work.tracker import QUIET_SECONDS, Work, busy_until
 from agentscaler_runtime.json_rpc import Message
+from agentscaler_runtime.outcome import Outcome
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
 _EVENT_STREAM: Final = "text/event-stream"
@@ -39,10 +40,12 @@ class Progress:
 
     Attributes:
         abandoned: Whether the request is a run whose client is known to have left before the result.
+        outcome: Follows the response to a run.
     """
 
     def __init__(self, work: Work, sessions: dict[str, SseSession], target: str, close: Callable[[], None]) -> None:
         self.abandoned = False
+        self.outcome: Outcome | None = None
         self._work = work
         self._sessions = sessions
         self._target = target
@@ -131,6 +134,8 @@ class Progress:
 
     def read(self, chunk: bytes) -> None:
         """Examine a chunk of the response body."""
+        if self.outcome is not None:
+            self.outcome.feed(chunk)
         if self._polls is not None:
             self._polled_bytes += len(chunk)
         elif self._events is not None:
@@ -161,7 +166,7 @@ class Progress:
         elif self._status == 202:
             self._work.responded_early()
             self._work.assume(object())
-        else:
+        elif self._final_status() < 400:
             self._work.run_completed(self._work.clock() - self._sent_at)
 
     def client_left(self) -> None:
@@ -169,7 +174,8 @@ class Progress:
         if not self._is_run or self._sent_at is None or self._socket is not None:
             return
         # A server stops an ordinary stream when it cannot write. Older MCP, A2A and LangGraph continue by design.
-        if not self._status or self._awaits_result or _LANGGRAPH_RUN.search(self._path):
+        may_continue = self._awaits_result or _LANGGRAPH_RUN.search(self._path)
+        if not self._status or (may_continue and self._final_status() < 400):
             self.abandoned = True
             if not self._ends_with_client:
                 seconds = self._work.clock() - self._sent_at
@@ -179,7 +185,8 @@ class Progress:
 
     def ended(self) -> None:
         """Release what the request holds, however it ended."""
-        self._work.run_ended(self, failed=self.abandoned or not 0 < self._status < 400, status=self._status)
+        status = self._final_status()
+        self._work.run_ended(self, failed=self.abandoned or not 0 < status < 400, status=status)
         if self._posts_to is not None and self._status != 202:
             for each in self._messages:
                 self._posts_to.refused(each)
@@ -187,6 +194,9 @@ class Progress:
             del self._sessions[self._session[0]]
         # Both are reference cycles, which would keep the request in memory until the garbage collector runs.
         self._close, self._events = lambda: None, None
+
+    def _final_status(self) -> int:
+        return self._status if self.outcome is None else self.outcome.conclude()
 
     @property
     def _is_a2a(self) -> bool:

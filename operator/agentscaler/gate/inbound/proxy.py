@@ -154,24 +154,22 @@ class InboundProxy:
                 exchange.run, admitted_at, response = run, time.monotonic(), exchange.response
                 response.headers[WAITED] = f"{run.queue_wait_seconds:.3f}"
                 self._follow_upload(exchange, admission)
+                handled = None
                 try:
                     # An open WebSocket is a run only while it is active, so it says nothing about a limit on runs.
                     handled = await (relay.transfer(exchange) if can_idle else self._execute(exchange, relay, tracked))
                 except asyncio.CancelledError:
-                    if response.prepared and response.status < 500:
-                        # Not a failure: many clients close a stream at its last event, before the agent does.
-                        return Written(status=response.status)
-                    raise
+                    if not response.prepared:
+                        raise
+                    # No failure in itself: many clients close a stream at its last event, before the agent does.
+                    return Written(status=response.status)
                 finally:
-                    _conclude(exchange, run)
-                if handled.status >= 500:
-                    run.fail()
-                elif handled.status == 429 and time.monotonic() - admitted_at >= REFUSAL_SECONDS:
+                    status = _conclude(exchange, run, relay, handled)
+                if status == 429 and time.monotonic() - admitted_at >= REFUSAL_SECONDS:
                     run.abandon()  # it waited inside the agent in vain, so it must not count as a fast run
-                if not run.is_quick:  # a quick request shows neither that runs need no provider, nor that they work
-                    if 200 <= handled.status < 300 and not exchange.progress.abandoned:
-                        self._on_success(exchange.route, admitted_at)
-                    relay.ran(handled.status)
+                # A quick request does not show that runs need no provider.
+                if status in range(200, 300) and not run.is_quick and not run.abandoned:
+                    self._on_success(exchange.route, admitted_at)
                 return self.last(handled)
         except RejectedError as refused:
             return rejection(refused)
@@ -189,7 +187,7 @@ class InboundProxy:
             if is_run:
                 self._nested.started(tracked)
                 return
-            status = exchange.upstream_status()
+            status = exchange.final_status()
             succeeded = status is not None and status < 400
             self._nested.ended(tracked, succeeded=succeeded, refused=status in REFUSAL_STATUSES)
 
@@ -248,15 +246,20 @@ class InboundProxy:
         return Written(status=504)
 
 
-def _conclude(exchange: Exchange, run: Run) -> None:
-    """Record how the transfer of an admitted request has ended."""
+def _conclude(exchange: Exchange, run: Run, relay: AgentRelay, handled: web.StreamResponse | None) -> int | None:
+    """Record the outcome of an admitted request for the metrics, its kind and the pod's health, and return it."""
     if exchange.upload is not None:
         exchange.upload.ended()
-    status = exchange.upstream_status()
+    status = exchange.final_status(handled)
+    if status is None or status >= 500:
+        run.fail()
     if exchange.progress.abandoned:
         run.abandon()
-    elif exchange.timed is not None and (not exchange.can_idle or status in REFUSAL_STATUSES):
+    elif exchange.timed and exchange.response.prepared and (not exchange.can_idle or status in REFUSAL_STATUSES):
         exchange.timed.status = status  # a connection that closes early, such as a health check, has not been idle
+    if status is not None and not run.is_quick:  # a quick request does not show that runs work
+        relay.ran(status)
+    return status
 
 
 def rejection(error: RejectedError) -> web.Response:

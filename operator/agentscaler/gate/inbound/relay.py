@@ -20,6 +20,7 @@ from agentscaler.gate.transport.http import Written, end_to_end, pass_on, reason
 from agentscaler.gate.transport.tunnel import tunnel
 from agentscaler_runtime import Runtime
 from agentscaler_runtime.kinds import Kind
+from agentscaler_runtime.outcome import Outcome
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
 THINKING_SECONDS: Final = 8.0
@@ -82,6 +83,8 @@ class Relay(ABC):
 
     async def _stream(self, exchange: Exchange, upstream: ClientResponse) -> web.StreamResponse:
         request, response, progress = exchange.request, exchange.response, exchange.progress
+        if exchange.is_run:
+            progress.outcome = Outcome(upstream.status, upstream.headers.get)
         read = self.reader(exchange, upstream)
         response.set_status(upstream.status, upstream.reason)
         response.headers.extend(end_to_end(upstream.headers))
@@ -166,7 +169,7 @@ class AgentRelay(Relay):
         self._sessions = sessions
 
     def ran(self, status: int) -> None:
-        """Record the status of a run that has ended. A gate that works alone has no use for it."""
+        """Record the outcome of a run that has ended. A gate that works alone has no use for it."""
 
     def open(self, exchange: Exchange, peer_headers: tuple[str, ...] = ()) -> Awaitable[ClientResponse]:
         """Send the request, and wait for the response headers."""

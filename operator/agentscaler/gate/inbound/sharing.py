@@ -106,7 +106,7 @@ class SharingProxy:
         kind = None if exchange.timed is None else exchange.timed.kind
         try:
             if movable and group.affinity.may_move_early(kind) and group.early_offers.hold_worker(exchange.client):
-                grant = await group.early_offers.search(exchange.client)
+                grant = await group.early_offers.search(exchange.client, exchange.route)
                 admission = Admission(time.monotonic() - began, movable, on_hand_over=granted, reserved=grant is None)
             while True:
                 if grant is None:

@@ -63,22 +63,22 @@ class EarlyOffers:
             return False
         return self._runtime.reserve_worker(client)
 
-    async def search(self, client: str = "") -> Grant | None:
+    async def search(self, client: str = "", route: str = "") -> Grant | None:
         """Exchange the held worker for one at a peer. If the result is None, the caller still holds the local one."""
         keeps_worker = False
         try:
-            grant = await self._ask_peers(client)
+            grant = await self._ask_peers(client, route)
             keeps_worker = grant is None
             return grant
         finally:
             if not keeps_worker:
                 self._runtime.limiter.release()
 
-    async def _ask_peers(self, client: str) -> Grant | None:
+    async def _ask_peers(self, client: str, route: str) -> Grant | None:
         workers = self._runtime.settings.workers
         preferred, until = workers.preferred_concurrent, self._clock() + self._search_seconds
         if (scout := self._scout_with_room(self._scout_id())) is not None:
-            terms = Offer(workers.trial_concurrent, client)
+            terms = Offer(workers.trial_concurrent, client, route=route)
             if (grant := await self._ask(scout, terms, until, to_scout=True)) is not None:
                 return grant
             if scout in self._late:
@@ -88,7 +88,7 @@ class EarlyOffers:
         for _ in range(PEERS_PER_ROUND):
             if self._clock() >= until or (peer := self._best(preferred)) is None:
                 break
-            if (grant := await self._ask(peer, Offer(preferred, client), until)) is not None:
+            if (grant := await self._ask(peer, Offer(preferred, client, route=route), until)) is not None:
                 return grant
             if peer in self._late:
                 break
@@ -113,7 +113,7 @@ class EarlyOffers:
 
     async def _offer(self, peer: Peer, terms: Offer, *, to_scout: bool) -> Grant | None:
         try:
-            reply = await self._offers.ask(peer, fewer_than=terms.fewer_than, client=terms.client)
+            reply = await self._offers.ask(peer, fewer_than=terms.fewer_than, client=terms.client, route=terms.route)
         finally:
             self._open -= Counter([peer])
             self._late.discard(peer)

@@ -25,7 +25,8 @@ class Endpoint:
     """Answers calls and checks keys.
 
     `status` returns a reply that describes this gate, and `confirm_agent` makes sure that its agent still listens.
-    `takes_runs` returns whether its pod is fit for the runs of others, however busy it is.
+    `takes_runs` returns whether its pod is fit for the runs of others, however busy it is. `keeps_pace` is
+    `Pace.admits`.
     """
 
     def __init__(
@@ -37,6 +38,7 @@ class Endpoint:
         *,
         status: Callable[[], Reply],
         takes_runs: Callable[[], bool],
+        keeps_pace: Callable[[str], bool],
         confirm_agent: Callable[[], Awaitable[None]],
     ) -> None:
         self._confirm_agent = confirm_agent
@@ -45,6 +47,7 @@ class Endpoint:
         self._reservations = reservations
         self._sessions = sessions
         self._takes_runs = takes_runs
+        self._keeps_pace = keeps_pace
         self._status = status
 
     async def intercept(self, request: web.BaseRequest) -> web.Response | None:
@@ -72,17 +75,17 @@ class Endpoint:
             and not self._sessions.owns(Session(subject))
         ):
             await self._confirm_agent()  # the reply may attract a run
-        return _response(self._reply(call, subject))
+        return _response(self._reply(call, subject, request.headers.get(protocol.USUAL, "")))
 
     def _may_have_worker(self, call: Call, subject: str) -> bool:
         """A pod with a queue can still have a spare worker for another client, and must learn of that client."""
         return self._takes_runs() if call is Call.OFFER and Offer.decode(subject).client else self._status().free
 
-    def _reply(self, call: Call, subject: str) -> Reply:
+    def _reply(self, call: Call, subject: str, usual: str) -> Reply:
         if call is Call.RELEASE:
             self._reservations.release(subject)
         ticket = ""
-        if call is Call.OFFER and self._may_have_worker(call, subject):
+        if call is Call.OFFER and self._may_have_worker(call, subject) and self._keeps_pace(usual):
             offer = Offer.decode(subject)
             ticket = self._reservations.reserve(
                 math.inf if offer.fewer_than is None else offer.fewer_than, offer.client, has_batch=offer.has_batch

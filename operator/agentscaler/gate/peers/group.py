@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Final, Self
 
@@ -20,6 +20,7 @@ from agentscaler.gate.peers.locator import Locator, OwnerSilentError
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.metrics import PeerMetrics
 from agentscaler.gate.peers.offers import Offers
+from agentscaler.gate.peers.pace import Pace
 from agentscaler.gate.peers.protocol import LEAVING, Call, Forwarded, Reply, digest
 from agentscaler.gate.peers.readiness import Readiness
 from agentscaler.gate.peers.reservations import Reservations
@@ -73,6 +74,7 @@ class Group:
         self._tasks = tasks = Tasks()
         self._reservations = Reservations(runtime)
         self._health = Health()
+        self.pace = Pace()
         self.readiness = Readiness()
         self.link = link = Link(key, members)
         self.discovery = discovery = Discovery(listed, port, members, link, tasks)
@@ -83,6 +85,7 @@ class Group:
             sessions,
             status=self._status,
             takes_runs=self._takes_runs,
+            keeps_pace=self.pace.admits,
             confirm_agent=agent.confirm,
         )
         self.locator = Locator(sessions, members, link, tasks, self._accepting)
@@ -97,6 +100,7 @@ class Group:
             self.metrics,
             preferred=lambda: runtime.settings.workers.preferred_concurrent,
             longest_run=work.longest_run_seconds,
+            usual=self.pace.usual,
         )
         self._scout = Scout(members, lambda: runtime.settings.measurement.horizon_seconds, self._accepting)
         self.early_offers = EarlyOffers(runtime, members, self.offers, tasks, self._scout)
@@ -139,20 +143,15 @@ class Group:
         return has_worker and self._takes_runs()
 
     def ran(self, status: int) -> None:
-        """Record the status of a run in this pod."""
+        """Record the outcome of a run in this pod."""
         if (succeeded := is_success(status)) is not None:
             self._health.record(succeeded=succeeded, now=time.monotonic())
         self._note_refusal(self._members.own_id, status)
 
-    def sent(self, peer: Peer) -> Callable[[int | None], None]:
-        """Note that a run is on its way to a peer. Call the result with its status, or None if its client left."""
-        record = self.offers.sent(peer)
-
-        def answered(status: int | None) -> None:
-            record(status)
-            self._note_refusal(peer.id, status)
-
-        return answered
+    def ran_at(self, peer: Peer, status: int) -> None:
+        """Record the outcome of a run that a peer has taken."""
+        self.offers.ended(peer, is_success(status))
+        self._note_refusal(peer.id, status)
 
     async def owner_of_job(self, target: str) -> Peer | None:
         """Return the peer whose agent has issued an ID in a URL. Until the gate has seen a job, it looks briefly."""

@@ -18,7 +18,7 @@ _OVERDUE_FACTOR, _MIN_OVERDUE_SECONDS = 2.0, 2.0
 
 
 def is_success(status: int) -> bool | None:
-    """Return what a run's status says about its pod. A client error says nothing, because any client can cause one."""
+    """Return what a run's outcome says about its pod. A client error says nothing, because any client can cause one."""
     return None if 400 <= status < 500 else status < 400
 
 
@@ -48,6 +48,10 @@ class Health:
         self._ejected_until = now + self._ejection_seconds
         self._ejection_seconds = min(2 * self._ejection_seconds, MAX_EJECTION_SECONDS)
         return True
+
+    def responded(self, now: float) -> None:
+        """Record that a response has begun well. The pod does not hang, although the run can still fail."""
+        self._succeeded_at = now
 
     def takes_runs(self, now: float, longest_run_seconds: float = math.inf) -> bool:
         """Return whether the pod is not ejected, and has answered a run since any that is overdue."""

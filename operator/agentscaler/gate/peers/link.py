@@ -24,12 +24,14 @@ from aiohttp import (
 from agentscaler.gate.peers import protocol
 from agentscaler.gate.peers.members import Failure, Members, Peer, State
 from agentscaler.gate.peers.protocol import Call, Forwarded, Reply
-from agentscaler.gate.transport.agent import KEPT_SECONDS, pass_interim_responses, upstream_headers, upstream_url
+from agentscaler.gate.transport.agent import pass_interim_responses, upstream_headers, upstream_url
 from agentscaler.gate.transport.http import session
 from agentscaler.gate.transport.request_body import RequestBody
 
 CALL_SECONDS: Final = 2.0
 """Timeout of a call, and of opening a connection."""
+_KEPT_SECONDS: Final = 1.0
+"""Maximum idle time of a reused connection. A run must not be sent on a connection that is being closed."""
 _OVERLOADED: Final = (502, 503, 504)
 """From a gate that is short of memory, or from a service mesh that cannot reach the peer."""
 _MESSAGES: Final = {
@@ -61,16 +63,17 @@ class Link:
     def __init__(self, key: str, members: Members) -> None:
         self._key = key
         self._members = members
-        self._session = session(kept_seconds=KEPT_SECONDS, connect_seconds=CALL_SECONDS)
+        self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=CALL_SECONDS)
         self.on_change: Callable[[Peer], None] = lambda _: None
 
     async def close(self) -> None:
         """Close all connections."""
         await self._session.close()
 
-    async def call(self, peer: Peer, call: Call, subject: str = "") -> Reply | None:
+    async def call(self, peer: Peer, call: Call, subject: str = "", usual: str = "") -> Reply | None:
         """Make a call. Return None if it fails, or if the peer does not know this gate."""
         headers = {protocol.SUBJECT: subject} | ({} if call is Call.HELLO else {protocol.KEY: self._key})
+        headers |= {protocol.USUAL: usual} if usual else {}
         url = f"http://{peer.address}{call}"
         result: Reply | Failure
         try:

@@ -53,6 +53,7 @@ class Offers:
     """Hands queued runs over to peers. It does nothing while the queue is empty.
 
     `preferred` returns `workers.preferredConcurrent`, and `longest_run` the seconds that a run has recently taken.
+    `usual` is `Pace.usual`.
     """
 
     def __init__(
@@ -65,7 +66,9 @@ class Offers:
         *,
         preferred: Callable[[], float] = lambda: math.inf,
         longest_run: Callable[[], float] = lambda: math.inf,
+        usual: Callable[[str], str] = lambda _: "",
     ) -> None:
+        self._usual = usual
         self._longest_run = longest_run
         self._preferred = preferred
         self._limiter = limiter
@@ -93,26 +96,32 @@ class Offers:
         return peer.health.takes_runs(time.monotonic(), self._longest_run() if peer.health.unanswered else math.inf)
 
     def sent(self, peer: Peer) -> Callable[[int | None], None]:
-        """Note that a run is on its way to a peer. Call the result with its status, or None if its client left."""
+        """Note that a run is on its way to a peer. Call the result at its headers, or with None if its client left."""
         health, sent_at = peer.health, time.monotonic()
         health.unanswered.append(sent_at)
 
         def answered(status: int | None) -> None:
             health.unanswered.remove(sent_at)
             now = time.monotonic()
-            if status is None and now - sent_at <= self._longest_run():
-                return  # an impatient client says nothing about the peer
-            succeeded = status is not None and is_success(status)
-            if succeeded is not None and health.record(succeeded=succeeded, now=now):
-                self._metrics.ejections.inc()
-                log.warning("Runs fail in the pod at %s, so it gets no offers for a while.", peer.address)
+            if status is not None and is_success(status):
+                health.responded(now)
+            elif status is None and now - sent_at > self._longest_run():  # an impatient client says nothing
+                self.ended(peer, succeeded=False)
 
         return answered
 
-    async def ask(self, peer: Peer, *, fewer_than: int | None = None, client: str = "") -> Reply | None:
+    def ended(self, peer: Peer, succeeded: bool | None) -> None:
+        """Record the outcome of a run at a peer. None says nothing about the peer."""
+        if succeeded is not None and peer.health.record(succeeded=succeeded, now=time.monotonic()):
+            self._metrics.ejections.inc()
+            log.warning("Runs fail in the pod at %s, so it gets no offers for a while.", peer.address)
+
+    async def ask(
+        self, peer: Peer, *, fewer_than: int | None = None, client: str = "", route: str = ""
+    ) -> Reply | None:
         """Send one offer. With `fewer_than`, the peer accepts only if it has fewer runs."""
         offer = Offer(fewer_than, client, self._limiter.queue.has_batch(client))
-        reply = await self._link.call(peer, Call.OFFER, offer.encode())
+        reply = await self._link.call(peer, Call.OFFER, offer.encode(), self._usual(route))
         self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
         return reply
 
@@ -186,7 +195,7 @@ class Offers:
         declined: list[str] = []
         while (waiter := self._limiter.queue.next_movable(without=declined)) is not None:
             client = waiter.admission.client
-            reply = await self.ask(peer, client=client)
+            reply = await self.ask(peer, client=client, route=waiter.admission.route)
             declined.append(client)
             if not client or reply is None or reply.ticket or not reply.free or len(declined) == _CLIENTS_PER_PEER:
                 return reply, client

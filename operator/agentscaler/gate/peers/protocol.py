@@ -25,6 +25,8 @@ SUBJECT: Final = "Agentscaler-Subject"
 """Request header with the argument of a call, or with the ticket of a forwarded run."""
 WAITED: Final = "Agentscaler-Waited"
 """Request header with the seconds that a forwarded request has spent at the first gate."""
+USUAL: Final = "Agentscaler-Usual"
+"""Request header of an offer, with the result of `Pace.usual`. Older gates ignore it."""
 REFUSED: Final = "Agentscaler-Refused"
 """Response header that marks a 403 as the gate's own: it does not know the key, and has forwarded nothing."""
 REQUEST_HEADERS: Final = (KEY, SUBJECT, WAITED)
@@ -117,11 +119,13 @@ class Offer:
         fewer_than: If set, the peer accepts only if it has fewer runs.
         client: The hashed client of the run, or an empty string.
         has_batch: Whether that client has a batch in the sender's queue.
+        route: The route of the run. Only the sender knows it.
     """
 
     fewer_than: int | None = None
     client: str = ""
     has_batch: bool = False
+    route: str = ""
 
     def encode(self) -> str:
         """Return the subject of the call."""

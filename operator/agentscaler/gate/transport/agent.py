@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Final, Self
@@ -18,11 +18,10 @@ from yarl import URL
 from agentscaler.gate.transport.http import end_to_end, head, reason, session
 from agentscaler.gate.transport.request_body import RequestBody
 from agentscaler.gate.transport.single_write import SingleWrite
+from agentscaler.gate.transport.trusted_proxies import TrustedProxies
 from agentscaler.gate.transport.upstream_protocol import on_interim
 
-KEPT_SECONDS: Final = 1.0
-"""Maximum idle time of a reused connection. Servers close idle connections after 2 s (gunicorn) or 5 s (uvicorn, Node),
-and a run must not be sent on a connection that is being closed."""
+_LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 CONNECT_WAIT_SECONDS: Final = 60.0
 """How long runs wait for an agent that is not listening, for example during a container restart."""
 _LOOK_EVERY_SECONDS: Final = 0.25
@@ -38,12 +37,22 @@ class AgentAwayError(Exception):
 
 
 class Agent:
-    """The server behind the gate. Use it as an async context manager."""
+    """The server behind the gate. Use it as an async context manager.
 
-    def __init__(self, url: URL) -> None:
+    Args:
+        url: Its URL.
+        pod_ips: The addresses to prefer to a loopback URL. Servers treat a connection over loopback differently: some
+            trust it, and some refuse it unless `Host` is local too.
+        trusted_proxies: The clients whose forwarding headers the agent believes, or empty if they are unknown.
+    """
+
+    def __init__(self, url: URL, pod_ips: Sequence[str] = (), trusted_proxies: str = "") -> None:
         self._url, self._origin = url, str(url.origin())
+        self._is_local = url.host in _LOOPBACK
+        self._preferred = tuple(map(url.with_host, pod_ips)) if self._is_local else ()
         # A server that listens on `::` may accept no IPv4, as is the case with uvicorn.
-        self._candidates = (url, url.with_host("::1")) if url.host == "127.0.0.1" else (url,)
+        self._candidates = (*self._preferred, url, *([url.with_host("::1")] if url.host == "127.0.0.1" else []))
+        self._proxies = TrustedProxies(trusted_proxies) if trusted_proxies else None
         self._listens = False
         self._connect_wait_seconds = CONNECT_WAIT_SECONDS
         self._away_since = self._confirmed_at = time.monotonic()
@@ -64,7 +73,7 @@ class Agent:
         if self._listens and time.monotonic() >= self._confirmed_at + _CONFIRMED_SECONDS:
             with suppress(TimeoutError):  # an agent with a full backlog is busy, but not gone
                 async with asyncio.timeout(_CONFIRM_SECONDS):
-                    if await self._listening_url() is None:
+                    if await _first_listening([self._url]) is None:
                         self._gone("the connection was refused")
             self._confirmed_at = time.monotonic()
 
@@ -73,8 +82,9 @@ class Agent:
         self._connect_wait_seconds = 0.0
 
     async def __aenter__(self) -> Self:
-        local = self._url.host in ("127.0.0.1", "::1", "localhost")
-        self._session = session(kept_seconds=KEPT_SECONDS, connect_seconds=_CONNECT_SECONDS, local=local)
+        # No connection is reused. A server can close one after its response, as uvicorn does if a background task
+        # raises, and that would fail the request of another client.
+        self._session = session(kept_seconds=None, connect_seconds=_CONNECT_SECONDS, local=self._is_local)
         self._single_writes = {str(x.origin()): SingleWrite(self._session, x.origin()) for x in self._candidates}
         self._look_out()
         return self
@@ -101,9 +111,14 @@ class Agent:
             AgentAwayError: The agent did not start listening in time.
             aiohttp.ClientError: The agent closed the connection.
         """
-        headers = upstream_headers(request, upgrade=upgrade, peer_headers=peer_headers)
         pass_interim_responses(request)
+        if not self._listens:  # its address is not known yet
+            await self._find()
         while True:
+            await self._wait_for_it()
+            headers = upstream_headers(request, upgrade=upgrade, peer_headers=peer_headers)
+            if self._proxies is not None and self._url.host not in _LOOPBACK:
+                self._proxies.apply(headers)
             url = upstream_url(self._origin, request)
             try:
                 if body.is_whole and "Host" in headers and "Content-Length" in headers:
@@ -114,7 +129,6 @@ class Agent:
             except (ClientConnectorError, ConnectionTimeoutError) as error:
                 # Nothing was sent, so a retry cannot run the request twice.
                 self._gone(reason(error))
-                await self._wait_for_it()
 
     async def _wait_for_it(self) -> None:
         while not self.listens:
@@ -139,7 +153,7 @@ class Agent:
 
     async def _wait_until_it_listens(self) -> None:
         logged = False
-        while (url := await self._listening_url()) is None:
+        while not await self._find():
             if not logged and not self.worth_waiting:
                 log.warning(
                     "The agent at %s is still not accepting connections, so runs are rejected. "
@@ -148,16 +162,31 @@ class Agent:
                 )
                 logged = True
             await asyncio.sleep(_LOOK_EVERY_SECONDS)
-        self._url, self._origin, self._listens = url, str(url.origin()), True
 
-    async def _listening_url(self) -> URL | None:
-        for url in self._candidates:
-            with suppress(OSError, TimeoutError):
-                async with asyncio.timeout(_CONNECT_SECONDS):
-                    _, writer = await asyncio.open_connection(url.host, url.port)
-                writer.close()
-                return url
-        return None
+    async def _find(self) -> bool:
+        """Choose the agent's address, and return whether it listens."""
+        if (url := await _first_listening(self._candidates)) is None:
+            return False
+        if url not in self._preferred:  # it may have begun to listen everywhere between two attempts
+            url = await _first_listening(self._preferred) or url
+        if not self._listens:
+            log.info("The agent accepts connections at %s.", url)
+        self._url, self._origin, self._listens = url, str(url.origin()), True
+        return True
+
+
+async def _first_listening(urls: Sequence[URL]) -> URL | None:
+    for url in urls:
+        try:
+            async with asyncio.timeout(_CONNECT_SECONDS):
+                _, writer = await asyncio.open_connection(url.host, url.port)
+        except TimeoutError:  # a full backlog, which is no reason to use another address
+            return None
+        except OSError:
+            continue
+        writer.close()
+        return url
+    return None
 
 
 def upstream_headers(

@@ -29,7 +29,7 @@ from aiohttp.abc import AbstractStreamWriter
 from multidict import CIMultiDict
 
 from agentscaler.gate.transport.sockets import configure
-from agentscaler.gate.transport.upstream_protocol import UpstreamProtocol, UpstreamResponse
+from agentscaler.gate.transport.upstream_protocol import SingleUseProtocol, UpstreamProtocol, UpstreamResponse
 
 LONGEST_HEADER: Final = 65_536
 """Maximum header size in bytes. It is generous, so that the gate rejects no request that the agent would accept."""
@@ -73,10 +73,8 @@ def session(*, kept_seconds: float | None, connect_seconds: float, local: bool =
         configure(sock, local=local)
         return sock
 
-    connector = TCPConnector(
-        limit=0, keepalive_timeout=kept_seconds, force_close=kept_seconds is None, socket_factory=new_socket
-    )
-    factory = partial(UpstreamProtocol, loop=asyncio.get_running_loop())
+    connector = TCPConnector(limit=0, keepalive_timeout=kept_seconds, socket_factory=new_socket)
+    factory = partial(SingleUseProtocol if kept_seconds is None else UpstreamProtocol, loop=asyncio.get_running_loop())
     connector._factory = factory  # type: ignore[assignment]  # noqa: SLF001 (there is no public hook)
     created = ClientSession(
         connector=connector,

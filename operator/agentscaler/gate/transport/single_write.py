@@ -1,4 +1,4 @@
-"""Sends a request whose body has arrived completely, in one write on a connection of a session's pool.
+"""Sends a request whose body has arrived completely, in one write on a connection of a session.
 
 `ClientSession.request` prepares for redirects, cookies, authentication and a streamed body, and starts a task to write
 that body. A typical run needs none of this, and it would take a fifth of the gate's CPU time.

@@ -40,6 +40,8 @@ def configure(sock: socket.socket | TransportSocket, *, local: bool = False) -> 
     ]
     if local:
         options.append((socket.SOL_SOCKET, "SO_RCVBUF", _LOCAL_RECEIVE_BYTES))
+        # Skip TIME_WAIT once the peer has all data and the close. It would use up the ports at 470 requests per second.
+        options.append((socket.IPPROTO_TCP, "TCP_LINGER2", -1))
     for level, name, value in options:
         with suppress(AttributeError, OSError):
             sock.setsockopt(level, getattr(socket, name), value)

@@ -79,6 +79,18 @@ class UpstreamProtocol(ResponseHandler):
                     self.data_received(data)
 
 
+class SingleUseProtocol(UpstreamProtocol):
+    """Closes after one response, without announcing it.
+
+    After `Connection: close`, a server may end a stream by closing, and a truncated one would look complete.
+    """
+
+    @property
+    def should_close(self) -> bool:
+        """Whether the connection must not return to the pool."""
+        return True
+
+
 class UpstreamResponse(ClientResponse):
     """A response that connects `on_interim` to its connection."""
 

@@ -1,0 +1,93 @@
+"""The outcome of a run, from the status and the end of its response. No I/O."""
+
+import json
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import islice
+from typing import Final
+
+from agentscaler_runtime.error_markers import HINT, SUCCEEDED, verdict
+
+BODY_BYTES, EVENT_BYTES = 32_768, 8_192
+"""How much of a JSON body, and of one event of a stream, is examined."""
+_BATCH_BYTES: Final = 2_048
+"""A stream is examined only after this many bytes and at its end, so that a token costs almost nothing."""
+_LAST_EVENTS: Final = 16
+_MAX_TOKENS: Final = 1_000
+_BLANK_LINE, _NEWLINE = re.compile(rb"\n\r?\n"), re.compile(rb"\n")
+_LINES: Final = re.compile(r"application/(x-)?(ndjson|jsonl|stream\+json)")
+_FIELD: Final = re.compile(r"^(event|data): ?([^\r\n]*)", re.MULTILINE)
+_TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[\[\]{},]')
+
+
+class Outcome:
+    """Follows one response. `header` looks up a response header by its lower-case name."""
+
+    __slots__ = ("_is_examined", "_separator", "_status", "_unread", "_verdict")
+
+    def __init__(self, status: int, header: Callable[[str], str | None]) -> None:
+        kind = (header("content-type") or "").partition(";")[0].strip().lower()
+        self._separator = _BLANK_LINE if kind == "text/event-stream" else _NEWLINE if _LINES.fullmatch(kind) else None
+        is_plain = header("content-encoding") in (None, "identity", "none")
+        self._is_examined = status < 300 and is_plain and (self._separator is not None or kind.endswith("json"))
+        self._status, self._verdict = status, SUCCEEDED
+        self._unread = b""
+
+    def feed(self, chunk: bytes) -> None:
+        """Take the next bytes of the body."""
+        if not self._is_examined:
+            return
+        if self._separator is None:  # LangGraph sends blank lines until it has the result
+            self._unread = (self._unread + chunk[: BODY_BYTES - len(self._unread)]).lstrip()
+            return
+        self._unread += chunk
+        if len(self._unread) > _BATCH_BYTES:
+            *events, rest = self._separator.split(self._unread)
+            self._judge(events)
+            # The last two bytes can begin a separator.
+            self._unread = rest if len(rest) <= EVENT_BYTES + 2 else rest[:EVENT_BYTES] + b" " + rest[-2:]
+
+    def conclude(self) -> int:
+        """Return the status that the response would have had if it had waited for its end. Feed nothing after this."""
+        unread, self._unread = self._unread, b""
+        if self._separator is not None:
+            self._judge(self._separator.split(unread))
+        elif HINT.search(unread):
+            self._verdict = verdict(_parse(unread.decode(errors="replace")), None) or SUCCEEDED
+        return self._status if self._verdict == SUCCEEDED else self._verdict
+
+    def _judge(self, events: list[bytes]) -> None:
+        for event in reversed(events[-_LAST_EVENTS:]):
+            name, text = "", event[:EVENT_BYTES].decode(errors="replace").strip()
+            if fields := _FIELD.findall(text):
+                name = dict(fields).get("event", "")
+                text = "\n".join(value for field, value in fields if field == "data")
+            elif not text.startswith("{"):  # a comment
+                continue
+            if (found := verdict(_parse(text), name)) is not None:
+                self._verdict = found
+                return
+
+
+def _parse(text: str) -> object:
+    """Return a JSON object, or the complete members at its beginning. Return any other text unchanged."""
+    if text.startswith("{"):
+        for repair in (str, _closed):
+            with suppress(ValueError, RecursionError):
+                return json.loads(repair(text))
+    return text
+
+
+def _closed(text: str) -> str:
+    """Cut truncated JSON after its last complete value, and close its brackets."""
+    closing, end = "", 0
+    for token in islice(_TOKEN.finditer(text), _MAX_TOKENS):
+        match token[0]:
+            case "{" | "[" as bracket:
+                closing, end = ("}" if bracket == "{" else "]") + closing, token.end()
+            case "}" | "]":
+                closing, end = closing[1:], token.end()
+            case ",":
+                end = token.start()
+    return text[:end] + closing

@@ -1,0 +1,108 @@
+import json
+import tracemalloc
+
+import pytest
+from starlette.applications import Starlette
+from starlette.requests import Request
+from starlette.responses import StreamingResponse
+from starlette.routing import Route
+from starlette.testclient import TestClient
+
+from agentscaler_runtime import Runtime
+from agentscaler_runtime.asgi import Middleware
+from agentscaler_runtime.outcome import BODY_BYTES, Outcome
+
+LONG = 'a "long", {text} ' * 3000
+TOKEN, ERROR = {"type": "text-delta", "delta": "a"}, {"type": "error", "errorText": "wrong key"}
+
+
+def stream(*events: object) -> tuple[str, str]:
+    """Each event is its data, or a pair of its name and its data."""
+    pairs = [each if isinstance(each, tuple) else ("", each) for each in events]
+    return "text/event-stream", "".join(
+        f"event: {name}\n" * bool(name) + f"data: {data if isinstance(data, str) else json.dumps(data)}\n\n: ping\n\n"
+        for name, data in pairs
+    )
+
+
+def body(value: object) -> tuple[str, str]:
+    return "application/json; charset=utf-8", "\n\n" + json.dumps(value)
+
+
+def rpc(**members: object) -> object:
+    return {"jsonrpc": "2.0", "id": 1, **members}
+
+
+def tool(text: str, *, is_error: bool = True) -> object:
+    return rpc(result={"content": [{"type": "text", "text": text}], "isError": is_error})
+
+
+def task(state: str) -> object:
+    return {"contextId": "c", "status": {"state": state}, "history": [LONG]}
+
+
+CASES = {
+    "Vercel AI": (500, stream(*[TOKEN] * 200, ERROR, {"type": "finish-step"}, {"type": "finish"}, "[DONE]")),
+    "AG-UI": (500, stream({"type": "RUN_ERROR", "message": LONG})),
+    "LangGraph stream": (500, stream(("values", {"text": LONG}), ("error", {"error": "ValueError"}), ("end", ""))),
+    "LangGraph result": (500, body({"__error__": {"error": "ValueError", "message": LONG}})),
+    "A2A 0.3": (500, body(rpc(result=task("failed")))),
+    "A2A 1.0": (500, stream(rpc(result={"statusUpdate": task("TASK_STATE_FAILED")}))),
+    "A2A over REST": (500, body({"task": task("TASK_STATE_FAILED")})),
+    "JSON-RPC": (500, body(rpc(error={"code": -32603, "message": "down"}))),
+    "MCP": (500, stream(("message", tool("Error executing tool research: 401")))),
+    "OpenAI chat": (500, stream({"error": {"type": "invalid_request_error", "code": "invalid_api_key"}}, "[DONE]")),
+    "OpenAI responses": (500, stream(("response.failed", {"type": "response.failed", "response": {"a": LONG}}))),
+    "JSON lines": (500, ("application/x-ndjson", '{"response": "a"}\n{"error": "down"}\n')),
+    "invalid parameters": (400, stream(("error", rpc(error={"code": -32602})))),
+    "unknown task": (400, body(rpc(error={"code": -32001}))),
+    "invalid arguments": (400, body(tool("Error executing tool add: 1 validation error for addArguments"))),
+    "prompt too long": (400, stream({"error": {"code": "context_length_exceeded"}})),
+    "quoted event": (200, stream({"type": "text-delta", "delta": stream(("error", ERROR))[1]}, "[DONE]")),
+    "quoted result": (200, body(tool(json.dumps(tool("down")), is_error=False))),
+    "nested marker": (200, stream({"type": "tool-output-available", "output": ERROR}, {"type": "finish"})),
+    "tool error": (200, stream({"type": "tool-error", "error": "down"}, {"type": "finish"})),
+    "recovery": (200, stream(ERROR, TOKEN, "[DONE]")),
+    "state of a graph": (200, stream(("values", {"error": "no results", "type": "error"}))),
+    "no error": (200, stream({"text": "a", "error": None})),
+    "no protocol": (200, body({"type": "error", "error": "wrong password"})),
+    "completed task": (200, body(rpc(result=task("completed")))),
+    "deep nesting": (200, ("application/json", '{"error":' + "[" * 50_000)),
+    "plain text": (200, ("text/plain", stream(ERROR)[1])),
+}
+
+
+@pytest.mark.parametrize("case", CASES)
+def test_the_end_of_a_response_decides_however_it_is_split(case: str) -> None:
+    expected, (kind, text) = CASES[case]
+    for data in (text.encode(), text.replace("\n", "\r\n").encode()):
+        for size in (1 if len(data) < 20_000 else 211, 1000, len(data)):
+            outcome = Outcome(200, {"content-type": kind}.get)
+            for at in range(0, len(data), size):
+                outcome.feed(data[at : at + size])
+            assert (outcome.conclude(), outcome.conclude()) == (expected, expected), size
+
+
+@pytest.mark.parametrize("kind", ["text/event-stream", "application/json"])
+def test_an_endless_message_takes_bounded_memory(kind: str) -> None:
+    outcome = Outcome(200, {"content-type": kind}.get)
+    tracemalloc.start()
+    for _ in range(1000):
+        outcome.feed(b"x" * 10_000)
+    held_bytes, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert held_bytes < 30 * BODY_BYTES
+
+
+def test_the_middleware_counts_a_stream_that_ends_in_an_error() -> None:
+    async def chat(request: Request) -> StreamingResponse:
+        kind, text = CASES[request.query_params["case"]][1]
+        return StreamingResponse([text], media_type=kind)
+
+    app = Starlette(routes=[Route("/", chat, methods=["POST"])])
+    with TestClient(Middleware(app, Runtime(memory_limit_bytes=2**40))) as client:
+        for case in ("Vercel AI", "recovery", "unknown task"):
+            assert client.post("/", params={"case": case}).text == CASES[case][1][1]
+        metrics = client.get("/metrics").text
+    assert 'agent_requests_total{status="error"} 1.0' in metrics
+    assert 'agent_requests_total{status="success"} 2.0' in metrics

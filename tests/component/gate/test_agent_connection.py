@@ -1,0 +1,73 @@
+"""The agent sees the gate's connections as it would see those of a Service."""
+
+# ruff: noqa: F811 - test parameters have the names of the imported fixtures
+from __future__ import annotations
+
+import asyncio
+
+import psutil
+import pytest
+from aiohttp import web
+
+from agentscaler.gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
+from tests.support.gate.peers_stage import READY, Pod, Stage, stage  # noqa: F401 - fixture
+
+pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+
+POD_IP, CLIENT = "127.0.0.2", "203.0.113.7"
+
+
+async def start(stage: Stage, names: str, hosts: list[str], proxies: str = "") -> list[Pod]:
+    async def address(request: web.Request) -> web.Response:
+        return web.Response(text=request.get_extra_info("sockname")[0])
+
+    pods = stage.create(names)
+    for pod in pods:
+        pod.agent.hosts, pod.agent.address = hosts, address
+        pod.process.env |= {AGENT_IPS_VARIABLE: f"::1,{POD_IP}", PROXIES_VARIABLE: proxies}
+    await stage.start(pods, pods)
+    for pod in pods:
+        await pod.reaches(READY, len(pods) - 1)
+    return pods
+
+
+@pytest.mark.parametrize("hosts", [[POD_IP, "127.0.0.1"], [POD_IP], ["127.0.0.1"]])
+async def test_loopback_is_only_for_an_agent_that_listens_nowhere_else(stage: Stage, hosts: list[str]) -> None:
+    [pod] = await start(stage, "a", hosts)
+    assert (await pod.request("/address")).text == hosts[0]
+
+
+@pytest.mark.parametrize(
+    ("proxies", "seen"),
+    [
+        ("", (f"{CLIENT}, 127.0.0.1", "https")),
+        ("*", (CLIENT, "https")),
+        ("$(POD_IP), 127.0.0.0/24", (CLIENT, "https")),
+        (f"{CLIENT},{POD_IP}", (f"{CLIENT}, 127.0.0.1", "http")),
+    ],
+)
+async def test_only_a_trusted_proxy_names_the_client_also_through_a_peer(stage: Stage, proxies: str, seen) -> None:
+    pods = await start(stage, "ab", [POD_IP], proxies)
+    for pod in pods:
+        if pod is not pods[0]:
+            await pods[0].occupy()
+        await pods[0].request("/who", headers={"X-Forwarded-For": CLIENT, "X-Forwarded-Proto": "https"})
+        headers = pod.agent.seen[-1].headers
+        assert (headers["X-Forwarded-For"], headers["X-Forwarded-Proto"]) == seen
+
+
+async def test_each_request_has_its_own_connection_which_leaves_no_port_in_use(stage: Stage) -> None:
+    [pod] = await start(stage, "a", [POD_IP])
+    for number in range(40):
+        await pod.request("/who", json={} if number % 2 else None)
+    assert len({each.protocol for each in pod.agent.seen}) == 40
+    left = [each for each in psutil.net_connections("tcp4") if each.raddr == (POD_IP, pod.agent_port)]
+    assert len(left) < 10, "only the checks that the agent listens may remain"
+
+
+async def test_all_tabs_reconnect_to_a_new_pod(stage: Stage) -> None:
+    [pod] = await stage.group("a", "--workers=8")
+    pod.agent.tab = pod.agent.chat
+    tabs = await asyncio.gather(*(stage.client.ws_connect(f"{pod.url}/tab") for _ in range(200)))
+    assert pod.agent.running == len(tabs)
+    await asyncio.gather(*(each.close() for each in tabs))
