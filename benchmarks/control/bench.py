@@ -16,6 +16,8 @@ from benchmarks.control import contest_report, scenario_report
 from benchmarks.control.cells import PRODUCT, Entry, Group, case_of, each, rows_of
 from benchmarks.control.contest import Contest, contest
 from benchmarks.control.loads import AnyLoad
+from benchmarks.control.objectives import arms
+from benchmarks.control.objectives.agents import PlainAgent
 from benchmarks.control.plan import OURS, Part
 from benchmarks.control.population import Agent
 from benchmarks.control.scenario_report import Outcome
@@ -95,6 +97,18 @@ class Bench:
     def run_contests(self, agents: Sequence[Agent], seeds: range) -> list[Contest]:
         """Run the random agents under the operator and under the HPA."""
         return self._all(contest_report.TITLE, partial(contest, seeds=seeds), agents)
+
+    def run_objectives(self, agents: Sequence[PlainAgent]) -> list[arms.Comparison]:
+        """Run the agents without a gate under the operator, its other checkouts and the baselines."""
+        found = self._all("Objectives", arms.compare, agents)
+        for version in self.versions:
+            with version.in_new_processes():
+                theirs = self._all(f"Objectives: {version.label}", arms.compare, agents, spawn=True)
+            found = [
+                replace(ours, arms=ours.arms | {version.label: other.arms[PRODUCT]})
+                for ours, other in zip(found, theirs, strict=True)
+            ]
+        return found
 
     def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T], *, spawn: bool = False) -> list[R]:
         bar = self.progress.add_task(title, total=len(tasks))

@@ -76,6 +76,7 @@ BASELINES = ("constraints/behavior.py",)
 """The modules of the core that the baselines use too."""
 ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(code_of(FOLDER / "core" / name) for name in BASELINES))
 CORE = _hash(_sources("core"), code_of(FOLDER / "simulate" / "product.py"))
+SIGNALS = _sources("signals/evaluation")
 
 
 @cache
@@ -106,6 +107,14 @@ def _keep(key: str, value: Any) -> None:
     part = file.with_suffix(f".{os.getpid()}")
     part.write_text(json.dumps(value))
     part.replace(file)
+
+
+def cached(compute: Callable[[], Any], *inputs: object) -> Any:
+    """Return a JSON value that depends only on the simulator and on these inputs."""
+    key = _hash(ENGINE, *inputs)
+    if (found := _kept(key)) is None:
+        _keep(key, found := compute())
+    return found
 
 
 def cell_key(group: Group, entry: Entry) -> str:
@@ -145,11 +154,8 @@ def case_of(group: Group) -> Case:
     if not group.clairvoyant:
         return case
     digest, variant = _trace_digest(group.load, group.seed), group.variant
-    key = _hash(ENGINE, "clairvoyant", digest, group.seed, variant.outages, variant.slowdown, variant.model)
-    hours = _kept(key)
-    if hours is None:
-        hours = prepare(trace, group.variant, group.seed, calls()).clairvoyant_hours
-        _keep(key, hours)
+    inputs = ("clairvoyant", digest, group.seed, variant.outages, variant.slowdown, variant.model)
+    hours = cached(lambda: prepare(trace, variant, group.seed, calls()).clairvoyant_hours, *inputs)
     return replace(case, clairvoyant_hours=hours)
 
 

@@ -142,16 +142,16 @@ def agent(seed: int) -> Agent:
     """Draw the agent of a seed."""
     rng = Random(f"agent {seed}")
     [kind] = rng.choices(list(PERCENT), list(PERCENT.values()))
-    run_seconds = 1200.0 if rng.random() < 0.08 else _log_uniform(rng, 2, 240)
+    run_seconds = 1200.0 if rng.random() < 0.08 else log_uniform(rng, 2, 240)
     seconds = max(SECONDS, round(8 * run_seconds))
     capacities = _capacities(rng, kind)
     shape = rng.choice(list(Shape))
 
     target = _target(min(capacities))
-    pods = max(_log_uniform(rng, 1, MAX_PODS_NEEDED), MIN_RUNS * run_seconds / seconds / target)
+    pods = max(log_uniform(rng, 1, MAX_PODS_NEEDED), MIN_RUNS * run_seconds / seconds / target)
     peak = min(min(pods, MAX_PODS_NEEDED) * target / run_seconds, MAX_RATE)
     points, sigma = _points(rng, shape, peak, seconds), rng.uniform(0.3, 0.8)
-    quick_calls = min(_log_uniform(rng, 0.3, 6), MAX_RATE / peak) if rng.random() < 0.3 else 0.0
+    quick_calls = min(log_uniform(rng, 0.3, 6), MAX_RATE / peak) if rng.random() < 0.3 else 0.0
     bounds = (2 * QUICK_SECONDS, LONGEST * run_seconds)
     load = Profile(points, run_seconds, sigma, name=f"agent-{seed}", run_bounds=bounds, quick_calls=quick_calls)
 
@@ -192,7 +192,7 @@ def _described(calls: Calls | None) -> tuple[object, ...]:
     return style, calls.silent_share and "runs without calls", calls.wave_factor > 1 and "varying provider"
 
 
-def _log_uniform(rng: Random, low: float, high: float) -> float:
+def log_uniform(rng: Random, low: float, high: float) -> float:
     return exp(rng.uniform(log(low), log(high)))
 
 
@@ -204,10 +204,10 @@ def _capacities(rng: Random, kind: Kind) -> tuple[float, ...]:
     """Draw the capacity of one image, or those of two if there is a rollout. A third of the rollouts keep it."""
     first = inf
     if kind in POOLS or kind in RESOURCES:
-        first = _log_uniform(rng, 1.5, 20) if kind is Kind.LOOP else _log_uniform(rng, 2, 40)
+        first = log_uniform(rng, 1.5, 20) if kind is Kind.LOOP else log_uniform(rng, 2, 40)
     found: tuple[float, ...] = (first,)
     if rng.random() < 0.15:
-        found = (first, max(first * _log_uniform(rng, 1.5, 4) ** rng.choice((-1, 0, 1)), 1.0))
+        found = (first, max(first * log_uniform(rng, 1.5, 4) ** rng.choice((-1, 0, 1)), 1.0))
     return tuple(map(round, found)) if kind in POOLS else found
 
 
@@ -233,7 +233,7 @@ def _model(rng: Random, kind: Kind, capacity: float, run_seconds: float) -> Serv
         AGENT.with_cpu(0.0005),
         cpu_limit_cores=rng.choice(limits),
         resource=RESOURCES.get(kind, Resource.CPU),
-        resource_share=1 / capacity if kind in RESOURCES else _log_uniform(rng, 0.0002, 0.002),
+        resource_share=1 / capacity if kind in RESOURCES else log_uniform(rng, 0.0002, 0.002),
         timeout_seconds=max(60.0, rng.uniform(8, 12) * run_seconds),
         grace_seconds=max(600.0, (LONGEST + 1) * run_seconds),
         start_up_p95_seconds=40.0,
@@ -253,7 +253,7 @@ def _model(rng: Random, kind: Kind, capacity: float, run_seconds: float) -> Serv
 
 def _with_quirks(rng: Random, model: ServiceModel) -> ServiceModel:
     if rng.random() < 0.1:
-        model = replace(model, quota_share=_log_uniform(rng, 0.02, 0.3))
+        model = replace(model, quota_share=log_uniform(rng, 0.02, 0.3))
     if rng.random() < 0.15:
         model = replace(model, slow_pod_share=rng.uniform(0.2, 0.5), slow_pod_speed=1 / rng.uniform(1.2, 1.7))
     if rng.random() < 0.15:

@@ -57,15 +57,29 @@ def pass_time(s: State, p: int, t: float) -> None:
 
 
 @compiled
-def oldest_run(s: State, p: int, waiting: bool) -> int:
-    """Return the slot of the run that arrived first, or -1. With `waiting`, consider only runs waiting for the pool."""
+def oldest_waiting(s: State, p: int) -> int:
+    """Return the slot of the run that arrived first among those that wait for the pool, or -1."""
     oldest = -1
     for k in range(s.pod_ints[p, c.BUSY]):
-        if waiting and s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
+        if s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
             continue
         if oldest < 0 or s.slot_ints[p, k, c.REQUEST] < s.slot_ints[p, oldest, c.REQUEST]:
             oldest = k
     return oldest
+
+
+@compiled
+def next_timeout(s: State, p: int) -> tuple[float, int]:
+    """Return when the next run of the pod times out, at its client or in its wait for the pool, and its slot."""
+    at, slot = np.inf, -1
+    for k in range(s.pod_ints[p, c.BUSY]):
+        r = s.slot_ints[p, k, c.REQUEST]
+        due = s.arrival[r] + s.constants[c.TIMEOUT]
+        if s.slot_ints[p, k, c.OUTCOME] == c.NOT_SENT:
+            due = min(due, s.arrival[r] + s.wait[r] + s.constants[c.POOL_TIMEOUT])
+        if due < at:
+            at, slot = due, k
+    return at, slot
 
 
 @inlined
@@ -82,9 +96,8 @@ def plan(s: State, p: int) -> None:
     s.pods[p, c.OVERDUE_AT] = next_overdue(s, p) if s.pod_ints[p, c.LANE_CALLS] > 0 else np.inf
     s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.WARMS_AT], s.pods[p, c.OVERDUE_AT])
     s.pods[p, c.ABANDON_AT] = np.inf
-    if s.constants[c.TIMEOUT] < np.inf and s.pod_ints[p, c.BUSY] > 0:
-        arrived = s.arrival[s.slot_ints[p, oldest_run(s, p, False), c.REQUEST]]
-        s.pods[p, c.ABANDON_AT] = max(arrived + s.constants[c.TIMEOUT], s.pods[p, c.SEEN])
+    if min(s.constants[c.TIMEOUT], s.constants[c.POOL_TIMEOUT]) < np.inf:
+        s.pods[p, c.ABANDON_AT] = max(next_timeout(s, p)[0], s.pods[p, c.SEEN])
         s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.ABANDON_AT])
 
 

@@ -195,6 +195,10 @@ class ServiceModel:
     """Runs that make progress at a time in one pod. Further runs wait inside the agent and count as in flight."""
     pool_period_seconds: tuple[float, float] = (0.0, inf)
     """The pool limits the agent only between these two times."""
+    pool_timeout_seconds: float = inf
+    """A run fails after it has waited this long for the pool."""
+    error_share: float = 0.0
+    """Share of the runs that fail at any load, as in an outage that never ends."""
     refusal: Refusal | None = None
     """The immediate answer to a run that finds the pool full. None: the run waits."""
     quota_share: float = 0.0

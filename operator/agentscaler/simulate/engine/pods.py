@@ -15,7 +15,8 @@ from agentscaler.simulate.engine.lifecycle import (
     conclude,
     free_slot,
     lose_runs,
-    oldest_run,
+    next_timeout,
+    oldest_waiting,
     oom_kill,
     pass_time,
     plan,
@@ -139,7 +140,11 @@ def _count_end(s: State, p: int, seconds: float, fate: int) -> None:
     s.counters[p, c.COMPLETED] += 1
     s.counters[p, c.DURATION_SUM] += seconds
     s.counters[p, c.DURATION + bucket] += 1
-    s.counters[p, c.SUCCESS_DURATION + bucket if fate in (c.DONE, c.DECLINED) else c.ERRORS] += 1
+    if fate in (c.DONE, c.DECLINED):
+        s.counters[p, c.SUCCESS_DURATION + bucket] += 1
+        s.counters[p, c.SUCCESS_SUM] += seconds
+    else:
+        s.counters[p, c.ERRORS] += 1
 
 
 @compiled
@@ -229,14 +234,14 @@ def end_run(s: State, p: int, k: int, t: float, fate: int) -> None:
     close_if_queued(s, p, r)
     free_slot(s, p, k)
     while s.pod_ints[p, c.ACTIVE] < min(s.pod_ints[p, c.BUSY] - s.pod_ints[p, c.UNPOOLED], pool_size(s, p, t)):
-        _activate(s, p, oldest_run(s, p, True), t)
+        _activate(s, p, oldest_waiting(s, p), t)
 
 
 @compiled
 def _abandon(s: State, p: int, t: float) -> None:
-    """Cancel the oldest run, whose client has timed out."""
+    """Cancel the run that has timed out."""
     pass_time(s, p, t)
-    k = oldest_run(s, p, False)
+    _, k = next_timeout(s, p)
     unanswered = s.slot_ints[p, k, c.OUTCOME] == c.NOT_SENT or s.slot_times[p, k, c.REPLY] < np.inf
     if unanswered and s.slot_ints[p, k, c.TRIAL] == 1 and s.pod_ints[p, c.TRIALS_SENT] > 0:
         s.pod_ints[p, c.TRIALS_SENT] -= 1  # Otherwise a half-open breaker would wait for this trial forever.

@@ -22,6 +22,7 @@ COUNTERS = {
     "upstream_timeout": c.POD_PART + c.CALLS_TIMEOUT,
     "cpu": c.POD_PART + c.CPU_SECONDS,
     "duration_sum": c.POD_PART + c.DURATION_SUM,
+    "latency_sum": c.POD_PART + c.SUCCESS_SUM,
     "cache_hits": c.POD_PART + c.CACHE_HITS,
     "cache_misses": c.POD_PART + c.CACHE_MISSES,
     "cache_evictions": c.POD_PART + c.CACHE_EVICTIONS,
@@ -217,7 +218,7 @@ class View:
         return tuple(found)
 
 
-def histogram_quantile(q: float, counts: Floats) -> float:
+def histogram_quantile(q: float, counts: Floats, bounds: tuple[float, ...] = c.BUCKETS) -> float:
     """Compute a quantile as Prometheus does: linear within a bucket, and capped at the highest finite bound."""
     total = float(counts.sum())
     if total <= 0:
@@ -227,8 +228,8 @@ def histogram_quantile(q: float, counts: Floats) -> float:
     for i, count in enumerate(counts):
         if below + count >= rank:
             if i == len(counts) - 1:
-                return c.BUCKETS[-1]
-            low = c.BUCKETS[i - 1] if i else 0.0
-            return float(low + (c.BUCKETS[i] - low) * (rank - below) / count) if count else low
+                return bounds[-1]
+            low = bounds[i - 1] if i else 0.0
+            return float(low + (bounds[i] - low) * (rank - below) / count) if count else low
         below += float(count)
     return inf

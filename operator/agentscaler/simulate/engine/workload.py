@@ -97,7 +97,7 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         slowed = (slow.begin_seconds <= arrival) & (arrival < slow.end_seconds)
         service = np.where(slowed, slow.factor * service, service)
     fail = stream(4).random(n)
-    outages = _outages(trace.duration_seconds, model, stream(6)) if variant.outages else _no_outages()
+    outages = _outages(trace.duration_seconds, model, stream(6)) if variant.outages else _steady_errors(model)
     tokens = np.zeros(n)
     if trace.input_tokens is not None and trace.output_tokens is not None:
         tokens = trace.input_tokens + trace.output_tokens
@@ -196,7 +196,9 @@ def _start_ups(variant: Variant, rng: np.random.Generator) -> Floats:
     return median * np.exp(sigma * rng.standard_normal(STARTS))
 
 
-def _no_outages() -> Outages:
+def _steady_errors(model: ServiceModel) -> Outages:
+    if model.error_share:
+        return Outages(np.zeros(1), np.full(1, np.inf), np.full(1, model.error_share))
     return Outages(np.empty(0), np.empty(0), np.empty(0))
 
 

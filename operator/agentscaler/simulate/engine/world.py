@@ -210,7 +210,7 @@ def _constants(variant: Variant) -> Floats:
     values[c.ROUTING] = list(Routing).index(variant.routing)
     values[c.CLOSE_WHEN_QUEUED] = float(variant.close_when_queued)
     values[c.PEERS] = float(variant.has_peers)
-    values[c.POOL_SIZE] = model.pool_size or inf
+    values[c.POOL_SIZE], values[c.POOL_TIMEOUT] = model.pool_size or inf, model.pool_timeout_seconds
     values[c.POOL_FROM], values[c.POOL_UNTIL] = model.pool_period_seconds
     values[c.MAX_SPEED], values[c.QUICK_SPEED] = MAX_SPEED, QUICK_SPEED
     values[c.RETAINS_MEMORY] = float(model.retains_memory)

@@ -1,0 +1,153 @@
+"""The operator and an HPA, for pods that export only a duration histogram by status, and perhaps an in-flight gauge."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from math import isnan, nan
+
+import numpy as np
+
+from agentscaler.core.model.observation import RATE_SECONDS, Observation
+from agentscaler.core.model.observation import SignalName as S
+from agentscaler.core.model.policy import Policy
+from agentscaler.frameworks.opentelemetry import PRESET
+from agentscaler.signals.client.servers import Server
+from agentscaler.signals.evaluation import health
+from agentscaler.signals.evaluation.readings import readings_of
+from agentscaler.signals.query.item import quantile_row, window_row
+from agentscaler.signals.query.plan import plan
+from agentscaler.signals.query.request import SignalRequest
+from agentscaler.signals.query.templates import REQUEST_RATES
+from agentscaler.simulate.baselines.hpa import SYNC_SECONDS, Controller
+from agentscaler.simulate.baselines.hpa_rule import combined, value_replicas
+from agentscaler.simulate.engine import state
+from agentscaler.simulate.engine.model import MEGABYTE
+from agentscaler.simulate.engine.scrape import View, histogram_quantile
+from agentscaler.simulate.engine.state import Floats
+from agentscaler.simulate.engine.world import Orders
+from agentscaler.simulate.product import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
+from benchmarks.control.objectives.agents import BUCKETS, ERROR_RATIO, MAX_REPLICAS, MEMORY_RATIO, QUANTILE, PlainAgent
+from benchmarks.control.scenarios import LIMIT_MB
+
+LATENCY_ROW = quantile_row(S.LATENCY, QUANTILE, WINDOW_SECONDS)
+ERROR_ROW = window_row(S.ERROR_RATIO, WINDOW_SECONDS)
+
+
+def _histogram(view: View, agent: PlainAgent, name: str, window_seconds: float) -> Floats | None:
+    """Merge the simulator's buckets into the agent's."""
+    counts = view.increases(name, window_seconds)
+    starts = [0, *(state.BUCKETS.index(bound) + 1 for bound in BUCKETS[agent.buckets])]
+    return None if counts is None else np.add.reduceat(counts, starts)
+
+
+def rows_of(view: View, agent: PlainAgent) -> dict[str, float]:
+    """Return the results of the operator's queries."""
+
+    def rate(name: str, seconds: float = WINDOW_SECONDS) -> float:
+        return view.rate(name, seconds) or 0.0
+
+    rows: dict[str, float] = {}
+    if pods := view.gauge("pods"):
+        rows |= {S.TARGETS: view.gauge("targets") or pods, S.TARGETS_UP: pods, S.PODS_REPORTING: pods}
+        for name, gauge in ((S.MEMORY_MAX_BYTES, "memory_max"), (S.MEMORY_MEAN_BYTES, "memory_mean")):
+            rows[name] = MEGABYTE * (view.gauge(gauge) or 0.0)
+        if agent.has_gauge:
+            rows[S.IN_FLIGHT] = rows[window_row("busy", WINDOW_SECONDS)] = view.gauge("in_flight") or 0.0
+            rows[S.IN_FLIGHT_MAX] = view.gauge("in_flight_max") or 0.0
+    if (successes := _histogram(view, agent, "latency", WINDOW_SECONDS)) is not None:
+        rows |= {name: rate("requests", seconds) for name, seconds in REQUEST_RATES}
+        rows |= {
+            S.CPU_CORES: rate("cpu", RATE_SECONDS),
+            S.SERVICE_TIME: rate("duration_sum", 600) / (rate("requests", 600) or nan),
+            ERROR_ROW: rate("errors") / (rate("requests") or nan),
+            LATENCY_ROW: histogram_quantile(QUANTILE, successes, BUCKETS[agent.buckets]),
+            window_row("latencyCount", WINDOW_SECONDS): (rate("requests") - rate("errors")) * WINDOW_SECONDS,
+            window_row("latencySum", WINDOW_SECONDS): rate("latency_sum") * WINDOW_SECONDS,
+        }
+    return rows
+
+
+class PlainOperator(Agentscaler):
+    """The operator. The collector's own code turns the query results into signals."""
+
+    def __init__(self, agent: PlainAgent, policy: Policy, *, keep: bool = False) -> None:
+        super().__init__(policy, keep)
+        latency, server = policy.objectives.latency, Server(name="default", url="http://prometheus")
+        request = SignalRequest(
+            uid="agent",
+            namespace="agents",
+            workload="agent",
+            server=server.name,
+            preset=PRESET.name,
+            container="agent",
+            window_seconds=WINDOW_SECONDS,
+            latency_quantile=latency.quantile if latency else None,
+            latency_target_seconds=latency.target_seconds if latency else None,
+            gated=False,
+        )
+        queries = plan(server, PRESET.metrics, [request])
+        asked = frozenset(row for query in queries.quick for row in query.rows)
+        self._readings = readings_of(queries, request, asked, lambda *_: None, lambda *_: "")
+        self._limits = health.Limits(server.stale_after_seconds, queries.dialect.memory_stale_after_seconds)
+        self._agent, self._request = agent, request
+        self._slow: dict[str, float] = {}
+        self.observations: list[Observation] = []
+
+    def _observe(self, view: View, now: float) -> Observation:
+        rows, bounds = rows_of(view, self._agent), BUCKETS[self._agent.buckets]
+        if S.PODS_REPORTING in rows:
+            rows |= dict.fromkeys(("newest", "oldest", "memoryNewest"), self.epoch + view.observed_at)
+        if now - self._buckets_at >= BUCKETS_SECONDS:
+            counts, self._buckets, self._buckets_at = _histogram(view, self._agent, "duration", 600), (), now
+            if counts is not None and counts.any():
+                self._buckets = tuple(zip(bounds, (counts.cumsum()[:-1] / counts.sum()).tolist(), strict=True))
+            self._slow = {f"saturated:{LATENCY_ROW}": bounds[-1]} if rows.get(LATENCY_ROW) == bounds[-1] else {}
+        known = bounds if self._buckets else ()
+        results = health.View(
+            self.epoch + now,
+            self._limits,
+            (rows, {}),
+            (self._slow, {}),
+            ("", ""),
+            has_freshness=True,
+            latency_bounds=known,
+        )
+        seen = health.observe(
+            results,
+            self._readings,
+            self._request.required,
+            self._buckets,
+            self._request.server,
+            unavailable=PRESET.metrics.unavailable,
+            interval_advice="",
+            rate_seconds=RATE_SECONDS,
+        )
+        if self.keep:
+            self.observations.append(seen)
+        return replace(seen, counts_cohorts=False)
+
+
+class ObjectiveHpa:
+    """The HPA with default behavior on latency, error ratio and mean memory. Its targets are the objectives."""
+
+    name = "hpa-objectives"
+    interval_seconds = SYNC_SECONDS
+
+    def __init__(self, agent: PlainAgent, without: tuple[str, ...] = ()) -> None:
+        targets = {
+            "errors": (ERROR_ROW, ERROR_RATIO),
+            "latency": (LATENCY_ROW, agent.latency_seconds),
+            "memory": (S.MEMORY_MEAN_BYTES, MEMORY_RATIO * LIMIT_MB * MEGABYTE),
+        }
+        self._targets = [target for name, target in targets.items() if name not in without]
+        self._agent, self._controller = agent, Controller(maximum=MAX_REPLICAS)
+
+    def act(self, view: View, now: float) -> Orders:
+        """Run one pass of the HPA controller."""
+        rows, current = rows_of(view, self._agent), view.replicas
+        ratios = (rows.get(row, nan) / target for row, target in self._targets)
+        proposals = (
+            None if isnan(ratio) else value_replicas(current, view.ready_replicas, round(1000 * ratio), 1000)[0]
+            for ratio in ratios
+        )
+        return Orders(self._controller.step(current, combined(current, proposals), now))
