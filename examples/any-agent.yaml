@@ -5,8 +5,6 @@ metadata: {name: assistant}
 spec:
   gate:                                     # sidecar proxy that limits, queues and measures requests
     shareQueue: true                        # idle pods take queued requests; omit it if you use session affinity
-    providers: [openai]                     # or anthropic, google; open calls show a pod's capacity within minutes
-    # neverHold: [openai]                   # set this if your agent handles provider errors, as with a fallback model
   template:                                 # a pod template; the operator creates the Deployment
     spec:
       terminationGracePeriodSeconds: 600    # longer than your longest request, so that it can finish

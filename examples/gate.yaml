@@ -34,6 +34,8 @@ spec:
         - name: agent
           image: agentscaler.dev/fastapi-agent:0.5.0         # e2e/agents/fastapi; replace with your image
           command: [uvicorn, "agent:app", --host=0.0.0.0, --port=$(PORT)]
+          env:
+            - {name: OPENAI_BASE_URL, value: "https://api.openai.com/v1"}  # the operator points it at the proxy
           ports:
             - {name: http, containerPort: 8000}
           readinessProbe:

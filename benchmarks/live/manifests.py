@@ -52,6 +52,7 @@ def of_arm(arm: Arm) -> list[Object]:
         return in_namespace(arm.scaler.value, _deployment(name, resource["spec"]["template"]), _scaled(arm), service)
     service["spec"]["selector"] = {"agentscaler.dev/name": name}
     resource["spec"]["gate"] |= {
+        "providers": ["openai"],  # the README's second step
         "resources": {"requests": {"cpu": POD_CPU, "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
     }
     return in_namespace(arm.scaler.value, resource, service)

@@ -1,6 +1,6 @@
 """The operator sees the capacity of two LangGraph services before any of their runs has ended.
 
-Both have the README's manifest, and Prometheus scrapes every 15 s. `make e2e-capacity` runs this scenario.
+Both have the README's manifest with a provider, and Prometheus scrapes every 15 s. `make e2e-capacity` runs this.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ STAND_IN = "keda"
 
 def service(node: str, image: str) -> list[dict[str, Any]]:
     agd, exposed = yaml.safe_load_all(blocks("README.md", "yaml")[0].replace("assistant", node))
-    agd["spec"]["gate"] |= SMALL_GATE
+    agd["spec"]["gate"] |= SMALL_GATE | {"providers": ["openai"]}
     pod = agd["spec"]["template"]["spec"]
     pod["terminationGracePeriodSeconds"] = 30  # so that the namespace can be deleted
     environment = {"NODE": node, "OPENAI_API_KEY": "mock", "OPENAI_BASE_URL": f"http://{workload.UPSTREAM}/v1"}

@@ -37,6 +37,9 @@ PROVIDERS: Final[Mapping[str, Provider]] = {
     "anthropic": Provider(("ANTHROPIC_BASE_URL",), "https://api.anthropic.com"),
     "google": Provider(("GOOGLE_GEMINI_BASE_URL",), "https://generativelanguage.googleapis.com"),
 }
+_AZURE: Final = re.compile(r"AZURE_OPENAI_\w+|OPENAI_API_VERSION")
+"""Variables that show an Azure client. Such clients call a URL in OpenAI's variables, or refuse to start beside one."""
+_FOR_AZURE: Final = "For Azure OpenAI, set AZURE_OPENAI_ENDPOINT instead, and list that name in spec.gate.providers."
 _LOCALHOST: Final = "127.0.0.1,localhost"
 _AUTHORITIES: Final = ("SSL_CERT_FILE", "SSL_CERT_DIR", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
 """CA certificate settings, which the gate needs behind a TLS-inspecting proxy."""
@@ -85,7 +88,9 @@ def route_through_gate(agent: Body, providers: Sequence[str], config_maps: Confi
         urls.append(f"{name}={f'$({own})' if own else known.public}")
         path = "" if own else known.version
         # A second variable with another URL serves another client. Redirecting it would change where its prompts go.
-        same = [variable for variable in known.variables if not env.has(variable) or env.same(variable, own or "")]
+        same = [variable for variable in known.variables if env.has(variable) and env.same(variable, own or "")]
+        if each != "openai" or not env.shows_azure():
+            same += [variable for variable in known.variables if not env.has(variable)]
         addresses |= dict.fromkeys(same, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
     others = inherited(agent, config_maps, (*PROXIES, *LISTS, *_AUTHORITIES))
     seen = _Environment({"env": [*({"name": x.name, "value": x.value} for x in others.values()), *env.entries]})
@@ -133,7 +138,11 @@ def assumed_url_warning(variables: Sequence[str]) -> str:
         f"The agent container does not set {' or '.join(variables)} in env, so the gate sends its prompts and API key "
         f"to {' and '.join(urls[each] for each in variables)}. This overrides any URL in the image or in a .env file. "
         "Set the URL that the agent should call in env, even if it is the public one."
-    )
+    ) + _azure_advice(variables)
+
+
+def _azure_advice(variables: Sequence[str]) -> str:
+    return f" {_FOR_AZURE}" if PROVIDERS["openai"].variables[0] in variables else ""
 
 
 def _unknown(agent: Body, provider: Provider) -> str:
@@ -142,8 +151,8 @@ def _unknown(agent: Body, provider: Provider) -> str:
         return f"container {agent['name']} does not set {variable}. Set it in env to the provider's base URL."
     return (
         f"container {agent['name']} uses envFrom, so the operator cannot tell whether {variable} is set. "
-        f"Set the base URL explicitly in env, for example {variable}: {provider.public}{provider.version}"
-    )
+        f"Set the base URL explicitly in env, for example {variable}: {provider.public}{provider.version}."
+    ) + _azure_advice([variable])
 
 
 class _Environment:
@@ -162,6 +171,10 @@ class _Environment:
         """Return whether a variable is set and not empty. Clients treat an empty URL as unset."""
         entry = self._by_name.get(name, {})
         return bool(entry.get("value") or entry.get("valueFrom"))
+
+    def shows_azure(self) -> bool:
+        """Return whether a variable of an Azure OpenAI client is set."""
+        return any(self.has(name) for name in self.names if _AZURE.fullmatch(name))
 
     def has_plain_proxy(self) -> bool:
         """Return whether a forward proxy is set for plain HTTP."""

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
+import yaml
 
 from agentscaler.core.model.observation import SignalName
 from agentscaler.frameworks.registry import PRESETS
@@ -18,6 +19,7 @@ from agentscaler.sidecar.identity import identity
 from agentscaler.signals.collector import Collector
 from harness import tools
 from harness.prometheus import Prometheus
+from tests.support import ROOT
 from tests.support.controller.gated import with_a_port
 from tests.support.controller.stage import Stage
 from tests.support.signals import stage as signals_stage
@@ -90,6 +92,18 @@ async def test_egress_proxy_sets_base_urls_and_is_removed_cleanly(stage: Stage) 
 
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"gate": {"line": None}}})
     await stage.until(lambda: agent_of(stage)["env"] == original, "the original variables")
+
+
+@pytest.mark.parametrize("more", [{}, {"envFrom": [{"secretRef": {"name": "keys"}}]}], ids=["unchanged", "envFrom"])
+async def test_the_first_manifest_sets_no_url_and_raises_no_warning(stage: Stage, more: dict[str, Any]) -> None:
+    spec = next(yaml.safe_load_all((ROOT / "examples/any-agent.yaml").read_text()))["spec"]
+    spec["template"]["spec"]["containers"][0] |= more
+    stage.apply(**spec)
+    await stage.settle()
+    assert stage.conditions()["Ready"] == "True"
+    assert "env" not in agent_of(stage)
+    events = stage.get(f"/api/v1/namespaces/{stage.namespace}/events")["items"]
+    assert [each["reason"] for each in events if each["type"] == "Warning"] == []
 
 
 async def test_ambiguous_provider_url_is_reported(stage: Stage) -> None:

@@ -213,12 +213,12 @@ def test_a_sample_counts_terminating_pods_but_not_finished_ones_or_those_of_othe
 
 
 @pytest.mark.parametrize("arm", [OURS, CPU_OURS, POOL_OURS])
-def test_agentscaler_gets_no_setting_beyond_the_example_except_requests(arm):
+def test_agentscaler_gets_no_setting_beyond_the_example_except_its_provider_and_requests(arm):
     example = next(yaml.safe_load_all(manifests.EXAMPLE.read_text()))["spec"]
     spec = manifests.of_arm(arm)[0]["spec"]
     AgentDeploymentSpec.model_validate(spec)
     assert spec.keys() == example.keys()
-    assert spec["gate"].keys() - example["gate"].keys() == {"resources"}
+    assert spec["gate"].keys() - example["gate"].keys() == {"providers", "resources"}
 
 
 def test_both_arms_have_the_same_cpu_limit_and_work_and_request_no_more_than_other_arms():

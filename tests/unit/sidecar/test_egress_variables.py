@@ -65,6 +65,20 @@ def test_custom_provider_is_selected_by_variable_name() -> None:
         routed(["AZURE_OPENAI_ENDPOINT"])
 
 
+@pytest.mark.parametrize("name", ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "OPENAI_API_VERSION"])
+def test_an_azure_client_gets_no_new_variable_of_openai(name: str) -> None:
+    azure = {"name": name, **SECRET}
+    assert routed(["openai", "anthropic"], azure)[0].keys() == {name, "ANTHROPIC_BASE_URL"}
+    for own in ("OPENAI_BASE_URL", "OPENAI_API_BASE"):
+        env, _ = routed(["openai"], azure, {"name": own, "value": "http://litellm/v1"})
+        assert env == {name: SECRET["valueFrom"], own: f"{HERE}/openai"}
+
+
+def test_an_empty_variable_or_another_azure_service_shows_no_azure_client() -> None:
+    env, _ = routed(["openai"], {"name": "AZURE_OPENAI_ENDPOINT", "value": ""}, {"name": "AZURE_CLIENT_ID", **SECRET})
+    assert env["OPENAI_BASE_URL"] == f"{HERE}/openai/v1"
+
+
 def test_variable_references_are_copied_and_keep_their_order() -> None:
     env, egress = routed(
         ["openai"],
@@ -79,7 +93,7 @@ def test_variable_references_are_copied_and_keep_their_order() -> None:
 
 def test_env_from_requires_an_explicit_base_url() -> None:
     hidden = [{"secretRef": {"name": "keys"}}]
-    with pytest.raises(EgressError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1$"):
+    with pytest.raises(EgressError, match=r"envFrom.*OPENAI_BASE_URL: https://api\.openai\.com/v1\. For Azure"):
         routed(["openai"], envFrom=hidden)
     _, egress = routed(["openai"], {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}, envFrom=hidden)
     assert egress.args.providers == ("openai=$(OPENAI_BASE_URL)",)

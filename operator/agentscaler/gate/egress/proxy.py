@@ -11,6 +11,7 @@ from typing import Final, Self
 from aiohttp import web
 from yarl import URL
 
+from agentscaler.gate.egress.azure import MISDIRECTED, is_for_azure
 from agentscaler.gate.egress.body import ALL_BODIES_BYTES, Body, BufferPool
 from agentscaler.gate.egress.cache.request import Scope, cache_key
 from agentscaler.gate.egress.cache.response_cache import CachedCall, ResponseCache
@@ -137,6 +138,8 @@ class EgressProxy:
         except ValueError as error:
             return refusal(400, str(error), None)
         upstream, url = found
+        if upstream.base.origin() == PROVIDERS["openai"] and is_for_azure(url, request.headers):
+            return refusal(400, MISDIRECTED, None)
         provider = self._runtime.provider(upstream.name)
         with Body(request, self._pool) as body:
             # A body that is not buffered cannot be retried. While the provider is healthy, nothing waits for space,
