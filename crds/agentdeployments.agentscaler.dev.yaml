@@ -52,6 +52,10 @@ spec:
       type: string
       jsonPath: .status.diagnosis
       description: Capacity state or bottleneck.
+    - name: Missed
+      type: string
+      jsonPath: .status.missedObjectives
+      description: The objectives that are missed.
     - name: Reason
       type: string
       jsonPath: .status.lastDecision.reason
@@ -1586,6 +1590,10 @@ spec:
                 type: string
                 description: One-word assessment of the service's capacity or bottleneck, for example Steady, ReplicaBound
                   or MemoryBound.
+              missedObjectives:
+                maxLength: 64
+                type: string
+                description: The missed objectives, separated by commas. The ObjectivesMet condition has the details.
               lastDecision:
                 description: The most recent decision that changed a setting or a recommendation.
                 required:

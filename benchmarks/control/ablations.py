@@ -74,7 +74,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             (scenario("pool-appears"),),
         ),
         Ablation(
-            "steering by the latency objective", {"estimators.latency.is_missed": Returns(False)}, (x.TIGHT_LATENCY,)
+            "steering by the latency objective", {"estimators.experiment.replicas": Returns(0)}, (x.TIGHT_LATENCY,)
         ),
     ),
     "Replicas": (

@@ -39,6 +39,9 @@ class ConditionType(StrEnum):
     file."""
     CONFLICT = "Conflict"
     """True when something else also controls the replica count. The operator then never scales in."""
+    OBJECTIVES_MET = "ObjectivesMet"
+    """False when an objective in `spec.objectives` is missed by more than chance explains. It does not affect
+    `Ready`."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
     """True when runs would exceed the latency SLO even without waiting."""
     UNEVEN_LOAD = "UnevenLoad"
@@ -399,8 +402,8 @@ class Reason(StrEnum):
     """On decisions. `spec.statefulness` is inMemory, so the operator does not scale in on its own. To remove pods,
     lower `spec.replicas` or the maximum, or use a schedule."""
     HOLDING_ERRORS = "HoldingErrors"
-    """On decisions. More runs are failing than `spec.objectives.errorRate` allows, so the operator does not reduce
-    capacity. Fix the errors, or relax the SLO."""
+    """On decisions. More runs are failing than `spec.objectives.errorRate` allows, so the operator delays scale-in
+    until it can test whether pods help. While most runs fail, it waits for up to an hour."""
     HOLDING_CONFLICT = "HoldingConflict"
     """On `AbleToScale` (False), and on decisions. Something else also controls the replica count. The `Conflict`
     condition names it and the fix."""
@@ -478,15 +481,23 @@ class Reason(StrEnum):
     """On `ScalingLimited` (True), and on decisions. More pods did not complete more runs, so the operator stopped
     adding them. It may also lower the workers. Check what all pods share, such as a database or the model provider."""
     LATENCY_OBJECTIVE = "LatencyObjective"
-    """On decisions. The service runs more pods than its load alone needs, because waiting made runs miss
+    """On decisions. The operator tests or keeps more pods than the load alone needs, because runs missed
     `spec.objectives.latency`. Relax the SLO to run fewer pods."""
+    ERROR_OBJECTIVE = "ErrorObjective"
+    """On decisions. Like `LatencyObjective`, for `spec.objectives.errorRate`."""
+    WITHIN_OBJECTIVES = "WithinObjectives"
+    """On `ObjectivesMet` (True). No objective is missed."""
+    OBJECTIVE_MISSED = "ObjectiveMissed"
+    """On `ObjectivesMet` (False), and on decisions. The condition says what the operator does about each miss, or why
+    it cannot help."""
+    NO_DATA = "NoData"
+    """On `ObjectivesMet` (Unknown). An objective cannot be measured. The message names the remedy."""
     SERVICE_TIME = "ServiceTime"
     """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows even without waiting, so
     more pods would not help. Make the runs faster, or relax the SLO."""
     NOT_TESTED = "NotTested"
-    """On `ObjectiveUnreachable` (Unknown). The latency SLO is missed, and the pods do not export the cohort counters
-    that show whether runs wait inside the agent. Use a current gate or client library, or lower
-    `spec.tuning.workers.initial` to get more pods."""
+    """On `ObjectiveUnreachable` (Unknown). The latency SLO is missed, and no test has shown yet whether more pods
+    help."""
     REACHABLE = "Reachable"
     """On `ObjectiveUnreachable` (False). There is no latency SLO, it is met, or more pods may still help."""
     PINNED_CLIENTS = "PinnedClients"

@@ -163,6 +163,8 @@ class AgentDeploymentStatus(Model):
     trigger an update; `agentscaler explain` shows current values."""
     diagnosis: _Word | None = None
     """One-word assessment of the service's capacity or bottleneck, for example Steady, ReplicaBound or MemoryBound."""
+    missed_objectives: _Word | None = None
+    """The missed objectives, separated by commas. The ObjectivesMet condition has the details."""
     last_decision: LastDecision | None = None
     """The most recent decision that changed a setting or a recommendation."""
     records: Annotated[tuple[Record, ...], Field(strict=False, max_length=MAX_RECORDS)] | None = None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Any
@@ -33,6 +34,7 @@ from agentscaler.cli.gate_patch import print_patch
 from agentscaler.cli.handover import handover
 from agentscaler.cli.history import history
 from agentscaler.cli.inject import inject
+from agentscaler.cli.objectives import objective_rows, objective_table
 from agentscaler.cli.operator_records import Found, overviews, records
 from agentscaler.cli.pod_size import print_size, size_json, size_of
 from agentscaler.cli.replay import replay
@@ -137,7 +139,7 @@ def status(
 ) -> None:
     """Show the readiness, settings and last decision of AgentDeployments.
 
-    With a name, also show the signals (metrics) of that object and its recommended pod size, which comes from the
+    With a name, also show the objectives and signals of that object and its recommended pod size, which comes from the
     operator. --watch reads the current load from the operator, and falls back to the status if it cannot reach the
     operator's Service.
     """
@@ -159,9 +161,10 @@ def status(
                 watch(refresh, interval_seconds, with_namespace=all_namespaces, as_json=output is Output.JSON)
                 return
             objects = read()
-            if output is not Output.JSON:
-                _print_status(objects, place, with_signals=name is not None)  # first, because the operator may be slow
-            found = None if name is None else _latest(cluster, place, name, operator_url, operator_service)
+            show = None if output is Output.JSON else partial(_print_status, objects, place, in_detail=name is not None)
+            found = _shown(
+                show, partial(_latest, cluster, place, name, operator_url, operator_service) if name else None
+            )
             if found is None and objects and output is not Output.JSON:
                 first = objects[0]["metadata"]
                 _warn_if_down(_latest(cluster, first["namespace"], first["name"], operator_url, operator_service))
@@ -176,21 +179,34 @@ def status(
         _warn_if_down(found)
 
 
+def _shown(show: Callable[..., None] | None, fetch: Callable[[], Found] | None) -> Found | None:
+    """Fetch the records and print the status with their current values, or without them if the operator is slow."""
+    found, is_shown = answered(fetch, meanwhile=show) if fetch else (None, False)
+    if show and not is_shown:
+        show(record=found.newest if found else None)
+    return found
+
+
 def _warn_if_down(found: Found) -> None:
     """Warn that the status may be old. It has no heartbeat, so only a request to the operator can show that."""
     if found.may_be_down:
         print(f"Warning: {found.problem}.", file=sys.stderr)
 
 
-def _print_status(objects: list[dict[str, Any]], namespace: str, *, with_signals: bool) -> None:
+def _print_status(
+    objects: list[dict[str, Any]], namespace: str, *, in_detail: bool, record: dict[str, Any] | None = None
+) -> None:
     if not objects:
         print(f"No AgentDeployments found{f' in namespace {namespace}' if namespace else ''}.")
         return
     screen = console()
+    if in_detail and (rows := objective_rows(objects[0].get("status") or {}, record)):
+        screen.print(objective_table(rows))
+        screen.print()
     screen.print(table(objects, with_namespace=not namespace))
     for line in stalled_lines(objects):
         screen.print(line)
-    if with_signals:
+    if in_detail:
         screen.print()
         screen.print(signal_table(objects[0]))
 

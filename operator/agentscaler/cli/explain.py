@@ -26,6 +26,7 @@ from agentscaler.cli.formatting import (
     sentence,
     unix,
 )
+from agentscaler.cli.objectives import ObjectiveRow, objective_rows, objective_table
 from agentscaler.cli.pod_size import TITLE, size_lines, size_of
 from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
 from agentscaler.core.estimators.routing import SEPARATE_QUEUES
@@ -47,6 +48,7 @@ _NORMAL_IS_TRUE = {
     "Delivered",
     "NativeSettings",
     "QueueShared",
+    "ObjectivesMet",
 }
 """Every other condition names a problem."""
 _SHOWN_FIRST = {"Stalled", "Bypassed"}
@@ -124,6 +126,7 @@ class Explanation:
     size: PodSize | None = None
     """None without a decision record, because the status is not updated while a service is at rest."""
     has_pods: bool = True
+    objectives: tuple[ObjectiveRow, ...] = ()
 
 
 def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
@@ -148,6 +151,7 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
         moves=tuple(status.get("records") or ()),
         whole=False,
         note=missing,
+        objectives=objective_rows(status),
         has_pods=status.get("replicas") != 0,
         state=stored_memory.stored(status) if "core" in (status.get("memory") or {}) else None,
         effective=status.get("effective") or {},
@@ -199,6 +203,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         held=str(record.get("held") or ""),
         state=stored_memory.decode({**decision["memory"], "version": record.get("memory_version")}),
         size=size_of(record),
+        objectives=objective_rows(status, record),
         has_pods=status.get("replicas") != 0,
     )
 
@@ -213,6 +218,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
     urgent = (each for each in e.conditions if each["type"] in _SHOWN_FIRST and each["status"] == "True")
     parts += [Text(f"{each['type']} ({each['reason']}): {each['message']}", style="yellow") for each in urgent]
     sections: dict[str, Sequence[RenderableType]] = {
+        "Objectives": [objective_table(e.objectives)] if e.objectives else [],
         "Decision": _decision(e, moment),
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
         "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_queue(e), *_provider(e)]),

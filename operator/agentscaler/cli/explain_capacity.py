@@ -65,8 +65,8 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
         yield "Concurrency ceiling", "not known yet"
     if capacity.counted is False:
         yield "Conservative sizing", UNMEASURED
-    if state.latency_limit is not None:
-        yield "Latency objective", f"needs at most {state.latency_limit.concurrency:.1f} runs per pod on average"
+    if (pods := state.experiment.pods_per_rate) > 0:
+        yield "Load per pod", f"at most {60 / pods:.3g} runs a minute, for the {state.experiment.objective} objective"
 
 
 def unseen_calls_rows(capacity: Capacity, limits: Collection[str]) -> Iterator[tuple[str, str]]:

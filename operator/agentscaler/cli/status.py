@@ -39,6 +39,7 @@ def row(body: dict[str, Any], live: Overview | None = None) -> dict[str, Any]:
         "settingsGeneration": settings.get("generation"),
         "appliedGeneration": status.get("appliedGeneration"),
         "diagnosis": overview.diagnosis,
+        "missedObjectives": status.get("missedObjectives"),
         "utilization": overview.utilization,
         "queued": overview.queued,
         "constraint": overview.constraint,
@@ -52,7 +53,7 @@ def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | No
     """Render one row per object."""
     moment = time.time() if now is None else now
     place = ["NAMESPACE"] if with_namespace else []
-    columns = ["NAME", "READY", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "DIAGNOSIS", "SIGNALS", "DECIDED"]
+    columns = ["NAME", "READY", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "DIAGNOSIS", "MISSED", "SIGNALS", "DECIDED"]
     shown = plain_table(*place, *columns, "LAST DECISION")
     for body in bodies:
         r, status = row(body), body.get("status") or {}
@@ -67,6 +68,7 @@ def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | No
             format_cache(settings),
             format_breaker(settings),
             coloured(r["diagnosis"] or DASH),
+            r["missedObjectives"] or DASH,
             _healths(r["signals"]),
             DASH if decided is None else age(moment - decided),
             str(last.get("summary", DASH)),

@@ -18,7 +18,16 @@ from agentscaler.cli.formatting import DASH, clock, coloured, console, plain_tab
 from agentscaler.cli.status import row
 from agentscaler.telemetry.overview import Overview
 
-_BOTTLENECKS: Final = ("Dead", "MemoryBound", "DependencyBound", "ReplicaBound", "Uneven", "WorkerBound", "Slow")
+_BOTTLENECKS: Final = (
+    "Dead",
+    "MemoryBound",
+    "DependencyBound",
+    "ReplicaBound",
+    "Uneven",
+    "WorkerBound",
+    "Slow",
+    "Degraded",
+)
 """Diagnoses, worst first."""
 
 Body = dict[str, Any]

@@ -10,11 +10,12 @@ from agentscaler.core.estimators import queue, sleep
 from agentscaler.core.estimators.bottleneck import learn_backlog
 from agentscaler.core.estimators.capacity import learn_capacity, remember_runs
 from agentscaler.core.estimators.cohorts import gather_cohort
+from agentscaler.core.estimators.experiment import learn_experiment
 from agentscaler.core.estimators.fit import learn_kills
 from agentscaler.core.estimators.footprint import learn_footprint, watch_growth
-from agentscaler.core.estimators.latency import learn_latency_limit
 from agentscaler.core.estimators.leak import learn_leak, watch_climb
 from agentscaler.core.estimators.load import measure_work
+from agentscaler.core.estimators.misses import watch_misses
 from agentscaler.core.estimators.objectives import count_ended, count_late
 from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.routing import learn_routing
@@ -82,6 +83,7 @@ def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
         kills = replace(state.pod_limit, killed_at=min(state.pod_limit.killed_at, ctx.now), cut_at=ctx.now)
         state = replace(with_transient_fields(state, ControllerState()), pod_limit=kills, changes=(), tuned_at=ctx.now)
         state = replace(state, routing=replace(state.routing, stuck=None))
+        state = replace(state, misses=(), experiment=replace(state.experiment, subject=""))
         state = replace(state, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
     interrupted = gap > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
     if interrupted or not state.needs:
@@ -132,7 +134,8 @@ UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
     ("grown", watch_growth),
     ("routing", learn_routing),
     ("backlog", learn_backlog),
-    ("latency_limit", learn_latency_limit),
+    ("misses", watch_misses),
+    ("", learn_experiment),
     ("", note_needs),
 )
 """Each estimator with the field of the state that it returns. A step without a field returns the whole state.

@@ -191,6 +191,7 @@ class Agentscaler:
                     created_at=self.epoch + pod.created_at,
                     ready_at=None if pod.ready_at is None else self.epoch + pod.ready_at,
                     killed_at=None if pod.killed_at is None else self.epoch + pod.killed_at,
+                    was_ready=pod.killed_at is not None and pod.ready_at is None,
                 )
                 for pod in view.pods
             )

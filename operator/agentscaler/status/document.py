@@ -34,7 +34,14 @@ _NO_STATE: Final = ControllerState()
 
 # These diagnoses change with the load on every pass, so a change among them is not worth a write.
 _NORMAL_DIAGNOSES: Final = frozenset(
-    {Diagnosis.STEADY, Diagnosis.IDLE, Diagnosis.OVERSIZED, Diagnosis.WORKER_BOUND, Diagnosis.REPLICA_BOUND}
+    {
+        Diagnosis.STEADY,
+        Diagnosis.IDLE,
+        Diagnosis.OVERSIZED,
+        Diagnosis.WORKER_BOUND,
+        Diagnosis.REPLICA_BOUND,
+        Diagnosis.DEGRADED,
+    }
 )
 _LASTING: Final = {str(Health.EMPTY), str(Health.INVALID)}
 """Signal problems that last until the user fixes them. Others may be gone at the next observation."""
@@ -83,6 +90,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
         "settings": _settings(inputs, outcome),
         "appliedGeneration": outcome.delivered.applied or old.get("appliedGeneration"),
         "diagnosis": str(Diagnosis.UNKNOWN) if outcome.problem and outcome.problem.stalled else old.get("diagnosis"),
+        "missedObjectives": _missed(decision) if decision is not None else old.get("missedObjectives"),
         "lastDecision": old.get("lastDecision"),
         "records": old.get("records"),
         "signals": _signals(inputs.observation, decision) if decision is not None else old.get("signals"),
@@ -128,6 +136,10 @@ def rfc3339(seconds: float) -> str:
 
 def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
     return None if outcome.is_unapplied(inputs) else inputs.decision
+
+
+def _missed(decision: Decision) -> str | None:
+    return ",".join(each.measured.objective for each in decision.state.misses if each.is_clear) or None
 
 
 def _capacity(outcome: Outcome) -> dict[str, int | str]:

@@ -47,6 +47,8 @@ class Agent:
     sigma: float = 0.5
     pool: float = inf
     """Runs of a pod that make progress at a time. The others wait inside the agent."""
+    pool_timeout: float = inf
+    """A run fails after it has waited this long for the pool."""
     cpu: float = 0.01
     """Cores that one run needs."""
     cores: float = inf
@@ -165,6 +167,7 @@ class Service:
         self.scrape, self._rate_window = scrape, max(4 * scrape, 60.0)
         self.memory_lag, self.node_capacity, self.start_up = memory_lag, node_capacity, 30.0
         self._load, self._chance = random.Random(seed), random.Random(seed + 1000)
+        self._errors = random.Random(seed + 2000)
         self.route = route or self._chance.choice
         self.pods = [Replica(f"pod-{number}", -HOUR, 30 - HOUR) for number in range(pods)]
         self.epoch = EPOCH
@@ -307,13 +310,14 @@ class Service:
             run.remaining -= progress / (agent.tool_slowdown if is_in_tool else 1.0)
         rest, counters = self.step / 2, self._counters
         pod.abandoned = [run for run in pod.abandoned if run.remaining > rest]
-        for run in [run for run in pod.running if run.remaining <= rest or self._timed_out(run)]:
+        expired = {run for run in runs[busy:] if self.now - run.started >= agent.pool_timeout}
+        for run in [run for run in pod.running if run.remaining <= rest or run in expired or self._timed_out(run)]:
             pod.running.remove(run)
             pod.served += 1
             ok, end = run.remaining <= rest, self.now + self.step
             bucket, run.succeeded = bisect_left(BUCKETS, end - run.arrived), end if ok else inf
             counters["ended"] += 1
-            counters["failed"] += agent.error_ratio if ok else 1
+            counters["failed"] += not ok or self._errors.random() < agent.error_ratio
             counters["seconds"] += end - run.started
             counters["all", bucket] += 1
             counters["ok", bucket] += ok

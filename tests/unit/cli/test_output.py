@@ -68,7 +68,7 @@ def test_status_shows_size_settings_diagnosis_health_and_the_last_decision() -> 
 
 def test_an_object_that_was_never_decided_has_dashes() -> None:
     text = printed(table([dict(EMPTY)], with_namespace=False, now=NOW))
-    assert text.splitlines()[1].split() == ["new", "Unknown", "0/-", "-", "-", "-", "-", "-", "-", "-"]
+    assert text.splitlines()[1].split() == ["new", "Unknown", "0/-", "-", "-", "-", "-", "-", "-", "-", "-"]
 
 
 def test_signals_are_shown_with_value_health_and_age() -> None:

@@ -1,4 +1,4 @@
-"""The error budget: nothing shrinks while it is exceeded in both the short and the long window."""
+"""The error budget: scale-in is delayed while it is exceeded in both the short and the long window."""
 
 from __future__ import annotations
 
@@ -18,13 +18,15 @@ def large(errors: float = 0.0, minutes: int = 10) -> Loop:
     return loop
 
 
-def test_scale_in_is_blocked_while_both_windows_burn() -> None:
-    loop = large(errors=0.02)
+def test_scale_in_is_delayed_when_both_windows_begin_to_burn() -> None:
+    loop = large()
     before = loop.target.replicas
-    decision = loop.ticks(60, error_ratio=0.02)  # until workers have stopped growing
+    loop.ticks(6, **BUSY, error_ratio=0.4)
+    decision = loop.ticks(10, error_ratio=0.4)
     assert decision.settings.replicas == before
     assert decision.reason is Reason.HOLDING_ERRORS
     assert "than the error objective allows" in decision.summary
+    assert loop.ticks(120, error_ratio=0.4).settings.replicas < before
 
 
 def test_a_few_failures_after_a_good_hour_are_within_the_budget() -> None:
@@ -36,8 +38,8 @@ def test_a_few_failures_after_a_good_hour_are_within_the_budget() -> None:
 def test_burst_of_failures_exhausts_the_budget() -> None:
     loop = large(minutes=60)
     before = loop.target.replicas
-    loop.ticks(24, **BUSY, error_ratio=0.3)
-    assert loop.ticks(10, error_ratio=0.3).settings.replicas == before
+    loop.ticks(24, **BUSY, error_ratio=0.6)
+    assert loop.ticks(10, error_ratio=0.6).settings.replicas == before
 
 
 def test_long_window_alone_does_not_block_scale_in() -> None:

@@ -170,7 +170,7 @@ def test_overload_errors_are_not_attributed_to_the_provider() -> None:
 
 def test_blocked_scale_in_is_explained() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
-    decision = loop.ticks(100, error_ratio=0.015)
+    decision = loop.ticks(100, error_ratio=0.6)
     assert decision.settings.replicas == 8
     assert decision.reason is Reason.HOLDING_ERRORS
     assert "error" in decision.summary

@@ -111,6 +111,10 @@ class Cause(Enum):
         Reason.FALLBACK,
         "load metrics were missing in {times} consecutive observation(s), so the fallback of {min} replica(s) applies",
     )
+    KILLED_PODS = (
+        Reason.MEMORY_PRESSURE,
+        "pods without a worker limit were OOMKilled, so {min} replica(s) share the load",
+    )
     MISSING_PODS = (
         Reason.PODS_NOT_COMING,
         "scale-out is blocked because requested pods are not becoming ready ({problem})",

@@ -12,7 +12,7 @@ from typing import NamedTuple
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import window
-from agentscaler.core.estimators import background, bottleneck, provider, queue, sleep
+from agentscaler.core.estimators import background, bottleneck, crowding, experiment, provider, queue, sleep
 from agentscaler.core.estimators.capacity import lowest_ceiling, most_workers, worker_cap
 from agentscaler.core.estimators.drain import (
     cut_runs,
@@ -130,7 +130,7 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def failures(ctx: DecisionContext) -> Iterator[Limit]:
-    """Hold capacity while provider failures distort the load, or while the error budget is being exceeded."""
+    """Hold capacity while provider failures distort the load, or until pods are tested against failing runs."""
     before, current = ctx.state.replicas_before_outage, ctx.current.replicas
     if before and provider.hides_demand(ctx):
         cause = Cause.THROTTLED if provider.is_throttled(ctx) else Cause.FAILING_PROVIDER
@@ -142,7 +142,7 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
     elif before:  # it is unknown whether the outage has ended, which does not block scale-out
         yield Limit(Cause.UNKNOWN_DEMAND, min=min(before, current))
     elif budget_burns(ctx):
-        yield from _no_reduction(ctx, Cause.FAILING_RUNS)
+        yield Limit(Cause.FAILING_RUNS, min=experiment.held_replicas(ctx))
 
 
 def saturation(ctx: DecisionContext) -> Iterator[Limit]:
@@ -177,6 +177,12 @@ def unknown(ctx: DecisionContext) -> Iterator[Limit]:
         yield from _no_reduction(ctx, Cause.ROLLOUT)
     if fallback is not None and ctx.state.blind_observations >= fallback.failure_threshold:
         yield Limit(Cause.FALLBACK, min=fallback.replicas, numbers={"times": fallback.failure_threshold})
+
+
+def killed_pods(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep or add pods after OOM kills that fewer workers cannot prevent."""
+    if replicas := crowding.replicas_after_kills(ctx):
+        yield Limit(Cause.KILLED_PODS, min=replicas)
 
 
 def missing_pods(ctx: DecisionContext) -> Iterator[Limit]:
@@ -309,6 +315,7 @@ GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     running_runs,
     running_jobs,
     unknown,
+    killed_pods,
     missing_pods,
     behavior,
     state,

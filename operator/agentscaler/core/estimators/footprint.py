@@ -95,10 +95,13 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
     mean, worst = ctx.value(SignalName.MEMORY_MEAN_BYTES), ctx.value(SignalName.MEMORY_MAX_BYTES)
     running, busiest = ctx.value(SignalName.IN_FLIGHT), ctx.value(SignalName.IN_FLIGHT_MAX)
     footprint, pods, cache = ctx.state.footprint, ctx.amount(SignalName.PODS_REPORTING), cache_bytes(ctx)
+    if busiest is None and running is not None and not ctx.has_worker_limit:
+        pods = pods or ctx.serving_pods
+        busiest = running / pods  # without a gauge, only the mean is known
     if mean is None or worst is None or running is None or busiest is None or cache is None or pods < 1:
         return footprint
     x, y = running / pods, max(mean - cache, 0.0)
-    footprint = _rotate_line(ctx, x, y)
+    footprint = _rotate_line(ctx, x, y) if ctx.has_worker_limit else footprint
     moments, decay = footprint.moments, 0.5 ** (ctx.elapsed / LASTING_SECONDS)
     sums = Moments(
         moments.n * decay + 1,
@@ -128,6 +131,8 @@ def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryRe
         risen = max(bytes_moved, 0.0) / max(held, 1.0)
         fade = 0.5 ** (min(at - then, RATE_SECONDS) / RESPONSE_HALF_LIFE_SECONDS + risen / RESPONSE_HALF_LIFE_RISE)
         run_squares = fade * run_squares + runs_moved * runs_moved
+        if ctx.observation.signal(SignalName.IN_FLIGHT).derived:  # add the random changes that a rate hides
+            run_squares += runs * (at - then) / (at - then + ctx.amount(SignalName.SERVICE_TIME))
         count, byte_squares = fade * count + 1, fade * byte_squares + bytes_moved * bytes_moved
     last = old.last if old.last and at == then else (at, runs, held)
     is_collected = runs_moved >= 0 and -bytes_moved > COLLECTED_SHARE * held_then

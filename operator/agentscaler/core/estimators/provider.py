@@ -100,9 +100,6 @@ def hides_demand(ctx: DecisionContext) -> bool:
         return True
     if calls == 0 and ctx.now - ctx.state.called_at < RECENT_SECONDS and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS:
         return True  # hanging calls have no outcome yet
-    if calls is None and not failing:
-        # The agent reports no calls. If only a few of its runs fail, the errors may be its own.
-        return ctx.amount(SignalName.ERROR_RATIO) >= DOWN_SHARE
     return failing >= (DOWN_SHARE if since is not None and ctx.now - since > RECENT_SECONDS else DEGRADED_SHARE)
 
 

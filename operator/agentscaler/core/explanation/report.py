@@ -8,15 +8,16 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import unknown_zone
-from agentscaler.core.estimators import background, bottleneck, latency, queue, sleep
+from agentscaler.core.estimators import background, bottleneck, crowding, experiment, misses, queue, sleep
 from agentscaler.core.estimators.capacity import ceiling, trusted_runs, worker_cap
 from agentscaler.core.estimators.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.provider import hides_demand
 from agentscaler.core.estimators.startup import late_pod
 from agentscaler.core.explanation.leak import memory_leak
+from agentscaler.core.explanation.objectives import lacks_memory, objective_unreachable, objectives_met
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Diagnosis, Step
-from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import Settings, changed_settings, describe
 from agentscaler.core.model.state import ControllerState, Work
@@ -25,8 +26,6 @@ from agentscaler.core.sizing.workers import background_runs_per_pod
 
 IDLE_SHARE = 0.4
 """The diagnosis is Oversized if the runs are below this share of what the pods can take. It does not affect scaling."""
-MEMORY_DELAY_SECONDS = 180.0
-"""The kubelet's metrics of a new pod can arrive this long after the pod's own."""
 UNMEASURED = (
     "The pods do not export the cohort counters, so their concurrency ceiling cannot be measured. "
     "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
@@ -44,10 +43,17 @@ NO_CHANGE_SUMMARIES = {
     Diagnosis.UNEVEN: "runs are queued at some pods while others are idle",
     Diagnosis.SLOW: "runs may be waiting inside the agent",
     Diagnosis.MEMORY_BOUND: "memory use is above the objective",
+    Diagnosis.DEGRADED: "an objective is missed",
 }
 
 
 def diagnose(ctx: DecisionContext) -> Diagnosis:
+    """Return the bottleneck of the service, or else its state."""
+    found = _diagnose_capacity(ctx)
+    return Diagnosis.DEGRADED if found in {Diagnosis.STEADY, Diagnosis.OVERSIZED} and misses.missed(ctx) else found
+
+
+def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
     """Return the first diagnosis that applies."""
     work, workers = ctx.work, ctx.applied_workers or 1
     if not ctx.target.replicas and sleep.needs_no_pods(ctx):
@@ -79,6 +85,8 @@ def _diagnose_utilization(ctx: DecisionContext, work: Work, workers: int) -> Dia
         return Diagnosis.OVERSIZED if unseen < IDLE_SHARE * capacity else Diagnosis.STEADY
     if work.load == 0 and (ctx.has_only_gauge or ctx.value(SignalName.REQUEST_RATE_60) == 0):
         return Diagnosis.IDLE
+    if max(experiment.replicas(ctx), crowding.memory_replicas(ctx)) > max(IDLE_SHARE * ctx.serving_pods, 1):
+        return Diagnosis.STEADY  # the objectives need these pods, although they are not full
     return Diagnosis.OVERSIZED if work.running < IDLE_SHARE * workers * ctx.serving_pods else Diagnosis.STEADY
 
 
@@ -100,7 +108,7 @@ def conditions(
         queue.metrics_available(ctx) or sleep.metrics_available(ctx) or _metrics_available(ctx),
         _scaling_limited(ctx, proposal, state),
     )
-    found += (_objective_unreachable(ctx), _uneven_load(ctx))
+    found += (objectives_met(ctx), objective_unreachable(ctx), _uneven_load(ctx))
     found += tuple(filter(None, (queue.grace_period(ctx), memory_leak(ctx), sleep.sleeping(ctx, replicas))))
     if late := late_pod(ctx):
         why = f"Requested pods are not becoming ready ({late.problem_kind}). Run `kubectl describe pod` for details."
@@ -186,38 +194,13 @@ def _metrics_available(ctx: DecisionContext) -> Condition:
     if unlimited and ctx.policy.objectives.memory_ratio is not None:
         why = "The container has no memory limit, so the memory objective is ignored. Set resources.limits.memory."
         return Condition(kind, True, Reason.NO_MEMORY_LIMIT, why)
-    if _lacks_memory(ctx):
+    if lacks_memory(ctx):
         why = (
             "The pods' memory use is unknown, so the memory objective is not enforced. Check that Prometheus has "
             "container_memory_working_set_bytes for the container or its pod, or set spec.signals.overrides.memory."
         )
         return Condition(kind, True, Reason.MEMORY_UNKNOWN, why)
     return Condition(kind, True, Reason.SIGNALS_FRESH, "All required metrics are available.")
-
-
-def _lacks_memory(ctx: DecisionContext) -> bool:
-    since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
-    is_needed = ctx.target.ready_replicas > 0 and ctx.policy.objectives.memory_ratio is not None
-    is_empty = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).health is Health.EMPTY
-    return is_needed and is_empty and ctx.now - since > MEMORY_DELAY_SECONDS
-
-
-def _objective_unreachable(ctx: DecisionContext) -> Condition:
-    kind = ConditionType.OBJECTIVE_UNREACHABLE
-    if not latency.is_missed(ctx) or not latency.is_out_of_reach(ctx):
-        why = "The latency objective is met, is not set, or may still be met."
-        return Condition(kind, False, Reason.REACHABLE, why)
-    if ctx.state.capacity.counted:
-        why = (
-            "Runs take longer than spec.objectives.latency allows even without waiting, so more pods would not help. "
-            "Make the runs faster, or relax the objective."
-        )
-        return Condition(kind, True, Reason.SERVICE_TIME, why)
-    why = (
-        "The latency objective is missed, and it is unknown whether runs wait inside the agent. "
-        "Add the gate or export the cohort counters, or lower spec.tuning.workers.initial to get more pods."
-    )
-    return Condition(kind, None, Reason.NOT_TESTED, why)
 
 
 def _uneven_load(ctx: DecisionContext) -> Condition:
@@ -266,7 +249,8 @@ def _hold_reason(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis)
         (bottleneck.is_shared(ctx), Reason.SHARED_BOTTLENECK),
         (diagnosis is Diagnosis.DEPENDENCY_BOUND, Reason.HOLDING_DEPENDENCY),
     )
-    return next((reason for fits, reason in holds if fits), proposal.kept[0].reason if proposal.kept else Reason.STEADY)
+    unheld = Reason.OBJECTIVE_MISSED if misses.missed(ctx) else Reason.STEADY
+    return next((reason for fits, reason in holds if fits), proposal.kept[0].reason if proposal.kept else unheld)
 
 
 def _causes(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:

@@ -116,6 +116,18 @@ class DecisionContext:
         return self.live.workers or int(self.amount(SignalName.WORKER_LIMIT))
 
     @property
+    def has_worker_limit(self) -> bool:
+        """Whether pods limit their runs. A pod that reports no limit may ignore the setting."""
+        signal = self.observation.signal(SignalName.WORKER_LIMIT)
+        is_unread = signal.health is not Health.EMPTY and self.state.capacity.counted is not False
+        return signal.value is not None or is_unread or self.target.restart_delivery
+
+    @property
+    def limits_runs(self) -> bool:
+        """Whether the operator can lower the runs that a pod admits."""
+        return self.policy.workers.mode is Mode.AUTO and self.has_worker_limit
+
+    @property
     def serving_pods(self) -> int:
         """The number of pods that share the load, at least 1. In a rollout, it includes the pods of old ReplicaSets."""
         old = int(self.value(SignalName.PODS_REPORTING) or self.target.replicas) if self.target.rolling_out else 0

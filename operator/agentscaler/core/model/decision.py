@@ -24,6 +24,7 @@ class Diagnosis(StrEnum):
     OVERSIZED = "Oversized"
     UNEVEN = "Uneven"
     SLOW = "Slow"
+    DEGRADED = "Degraded"
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +66,7 @@ class Decision:
     diagnosis: Diagnosis
     steps: tuple[Step, ...]
     conditions: tuple[Condition, ...]
-    """ScalingActive, MetricsAvailable, ScalingLimited, ObjectiveUnreachable, UnevenLoad and, if it applies, Stalled."""
+    """The conditions that follow from the decision alone."""
     state: ControllerState
     """The state to pass to the next call of `decide`."""
     reason: Reason

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agentscaler.core.model.cohort import Cohort, Level
+from agentscaler.core.model.experiment import UNTESTED, Experiment, Miss
 from agentscaler.core.model.leak import NO_CLIMB, Climb, Leak, Replacement
 from agentscaler.core.model.open_calls import NO_CALLS, Knee
 from agentscaler.core.model.settings import Settings
@@ -228,7 +229,7 @@ class Capacity:
 
 @dataclass(frozen=True, slots=True)
 class LatencyLimit:
-    """The mean concurrency that pods are sized for to meet the latency objective, and when it last changed."""
+    """The mean concurrency that an earlier version found for the latency objective. `Experiment` takes it over."""
 
     concurrency: float
     at: float = 0.0
@@ -301,6 +302,8 @@ class ControllerState:
     usage: Usage = UNMEASURED
     capacity: Capacity = Capacity()
     latency_limit: LatencyLimit | None = None
+    misses: tuple[Miss, ...] = ()
+    experiment: Experiment = UNTESTED
     backlog: Backlog | None = None
     routing: Routing = Routing()
     ended: Ended = Ended()
@@ -337,7 +340,7 @@ class ControllerState:
     peaks: tuple[Sample, ...] = ()
     """The worker slots that the load needed. Each sample applies until the time of the next one."""
     needs: tuple[Sample, ...] = ()
-    """Replica counts that are stabilized like `peaks`. They come from external demand, the latency objective, hanging
+    """Replica counts that are stabilized like `peaks`. They come from external demand, the objectives, hanging
     calls, a changed `spec.replicas`, or the count found at startup."""
     called_at: float = 0.0
     """When a call to the provider last completed."""

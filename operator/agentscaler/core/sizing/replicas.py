@@ -17,19 +17,19 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from math import ceil, exp, inf, sqrt
 from operator import attrgetter
-from statistics import fmean
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.estimators import background, bottleneck, provider, queue, sleep
+from agentscaler.core.estimators import background, bottleneck, crowding, experiment, provider, queue, sleep
 from agentscaler.core.estimators.capacity import STEP, has_no_slack, trusted_runs
 from agentscaler.core.estimators.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.estimators.objectives import CAUTION, caution
 from agentscaler.core.estimators.routing import safe_concurrency
 from agentscaler.core.estimators.startup import is_rollout_stalled, starting_pods
 from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName
@@ -90,10 +90,8 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     reason = Reason.BURST if work.surge or work.jumped else outside if need == external else Reason.DEMAND
     if reason is Reason.BACKGROUND_RUNS and need == 1:  # any load needs the first replica
         reason = Reason.DEMAND
-    if (for_latency := _latency_replicas(ctx)) > need:
-        need, reason = for_latency, Reason.LATENCY_OBJECTIVE
-        concurrency = counted(ctx.state.latency_limit.concurrency if ctx.state.latency_limit else 0.0, "concurrent run")
-        why = f"the latency objective needs {counted(need, 'replica')} with about {concurrency} per pod"
+    if (for_objectives := _objective_replicas(ctx)) > need:
+        need, (reason, why) = for_objectives, _explain_objective(ctx, for_objectives)
     if (for_pile_up := bottleneck.pile_up_replicas(ctx)) > need:
         need, reason = for_pile_up, Reason.DEMAND
         why = f"runs take far longer than usual, so the operator tests whether {counted(need, 'replica')} help"
@@ -108,7 +106,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     fits = (
         min_slots * growth <= each * current
         and work.ahead <= workers * current
-        and max(external, for_latency, for_pile_up, proven) <= current
+        and max(external, for_objectives, for_pile_up, proven) <= current
     )
     if fits and current and policy.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, max=current))
@@ -220,10 +218,21 @@ def _for_separate_queues(ctx: DecisionContext, work: Work) -> float:
     return 0.0 if concurrency is None else work.lasting / concurrency * planned_runs(ctx, ctx.current.workers)
 
 
-def _latency_replicas(ctx: DecisionContext) -> int:
-    """Return the replicas that the latency objective was seen to need for the current load, or 0."""
-    limit = ctx.state.latency_limit
-    return replicas_for(fmean(each.running for each in ctx.state.work), limit.concurrency) if limit else 0
+def _objective_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that the objectives for latency, errors and memory need, or 0."""
+    return min(max(experiment.replicas(ctx), crowding.memory_replicas(ctx)), REPLICA_COUNT_BOUND)
+
+
+def _explain_objective(ctx: DecisionContext, replicas: int) -> tuple[Reason, str]:
+    state, needed = ctx.state.experiment, counted(replicas, "replica")
+    if experiment.replicas(ctx) < replicas:
+        return Reason.MEMORY_LIMITED, f"no worker limit protects a pod, so the memory of the runs needs {needed}"
+    reason = Reason.LATENCY_OBJECTIVE if state.objective is Objective.LATENCY else Reason.ERROR_OBJECTIVE
+    if state.attempt is None:
+        return reason, f"the {state.objective} objective needs {needed} at this load"
+    if state.attempt.adds:
+        return reason, f"the {state.objective} objective was missed, so the operator tests {needed}"
+    return reason, f"the operator tests whether the {state.objective} objective needs more than {needed}"
 
 
 def _with_reserve(ctx: DecisionContext, work: Work) -> float:
@@ -304,7 +313,7 @@ def _tolerance(ctx: DecisionContext, *, up: bool) -> float:
     if behavior is not None:
         tolerance = (behavior.scale_up if up else behavior.scale_down).tolerance
         return HPA_TOLERANCE if tolerance is None else tolerance
-    return 0.0 if up else min(BAND * len(changes), MAX_BAND)
+    return 0.0 if up or experiment.removes_pods(ctx) else min(BAND * len(changes), MAX_BAND)
 
 
 def _windows(ctx: DecisionContext) -> tuple[float, float]:
@@ -344,7 +353,7 @@ def note_needs(ctx: DecisionContext) -> ControllerState:
     """Record what the load needs now, for the stabilization windows. Consecutive equal values are merged."""
     state, work, longest = ctx.state, ctx.work, max(RECENT_SECONDS, *_windows(ctx))
     if work is not None:
-        size, required_slots = max(_external_replicas(ctx) or 0, _latency_replicas(ctx)), slots(ctx, work)
+        size, required_slots = max(_external_replicas(ctx) or 0, _objective_replicas(ctx)), slots(ctx, work)
     elif ctx.knowledge is Knowledge.EXTERNAL:
         size = _external_replicas(ctx) or 0
         required_slots = float(size * planned_runs(ctx, ctx.current.workers))

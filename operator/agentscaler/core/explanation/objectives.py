@@ -1,0 +1,120 @@
+"""The conditions on objectives: which are missed or have no data, and what the operator does about it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agentscaler.api.conditions import Condition, ConditionType, Reason
+from agentscaler.core.estimators import bottleneck, crowding, experiment, latency, misses, provider
+from agentscaler.core.estimators.fit import is_memory_fixed
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.policy import Mode
+
+MEMORY_DELAY_SECONDS = 180.0
+"""The kubelet's metrics of a new pod can arrive this long after the pod's own."""
+_OF_RUNS = {
+    Objective.LATENCY: "Map a histogram with buckets near the target in spec.signals.overrides.latency",
+    Objective.ERROR_RATE: "Map counters in spec.signals.overrides.requests and failedRequests",
+}
+
+
+def objectives_met(ctx: DecisionContext) -> Condition:
+    """Return the ObjectivesMet condition. Its message has one line for each objective that needs attention."""
+    kind, missed = ConditionType.OBJECTIVES_MET, misses.missed(ctx)
+    lines = [f"{name} is missed. {_response(ctx, name)}" for name in missed]
+    lines += [f"{name} has no data. {remedy}" for name, remedy in _without_data(ctx) if name not in missed]
+    if missed:
+        return Condition(kind, False, Reason.OBJECTIVE_MISSED, "\n".join(lines))
+    if lines:
+        return Condition(kind, None, Reason.NO_DATA, "\n".join(lines))
+    return Condition(kind, True, Reason.WITHIN_OBJECTIVES, "No objective is missed.")
+
+
+def objective_unreachable(ctx: DecisionContext) -> Condition:
+    """Return whether more pods cannot meet the latency objective."""
+    kind, is_missed = ConditionType.OBJECTIVE_UNREACHABLE, Objective.LATENCY in misses.missed(ctx)
+    if latency.is_out_of_reach(ctx) or (is_missed and experiment.is_futile(ctx, Objective.LATENCY)):
+        why = (
+            "Runs take longer than spec.objectives.latency allows even without waiting, so more pods would not help. "
+            "Make the runs faster, or relax the objective."
+        )
+        return Condition(kind, True, Reason.SERVICE_TIME, why)
+    if is_missed and not ctx.state.capacity.counted:
+        why = "The latency objective is missed, and it is not known yet whether more pods help."
+        return Condition(kind, None, Reason.NOT_TESTED, why)
+    return Condition(kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met.")
+
+
+def lacks_memory(ctx: DecisionContext) -> bool:
+    """Return whether the memory objective has had no metric for longer than new pods explain."""
+    since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
+    is_needed = ctx.target.ready_replicas > 0 and ctx.policy.objectives.memory_ratio is not None
+    is_empty = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).health is Health.EMPTY
+    return is_needed and is_empty and ctx.now - since > MEMORY_DELAY_SECONDS
+
+
+def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
+    if not ctx.target.ready_replicas:
+        return
+    targets = misses.targets(ctx)
+    if ctx.is_load_unknown:
+        yield from ((name, "See the MetricsAvailable condition.") for name in targets)
+        return
+    # While no run ends, or none succeeds, there is nothing to measure.
+    has_runs = ctx.value(SignalName.REQUEST_RATE_60) != 0 and ctx.amount(SignalName.ERROR_RATIO) < 1
+    for name, remedy in _OF_RUNS.items():
+        health = ctx.observation.signal(misses.SIGNALS[name]).health
+        if name in targets and has_runs and health in {Health.EMPTY, Health.INVALID}:
+            yield name, f"{remedy}."
+        elif name in targets and health in {Health.ERROR, Health.STALE}:
+            yield name, "Its query fails or its samples are old. Run `agentscaler explain` for details."
+    if ctx.target.memory_limit_bytes is None and ctx.policy.objectives.memory_ratio is not None:
+        yield Objective.MEMORY, "Set resources.limits.memory."
+    elif lacks_memory(ctx):
+        yield Objective.MEMORY, "Have Prometheus scrape cAdvisor, or set spec.signals.overrides.memory."
+
+
+def _response(ctx: DecisionContext, name: Objective) -> str:
+    """Return what the operator does about a miss, or why it cannot help."""
+    if name is Objective.MEMORY:
+        return _response_to_memory(ctx)
+    if provider.is_failing(ctx) or bottleneck.is_shared(ctx):
+        return "The model provider or another shared dependency is the cause, so more pods would not help."
+    if name is Objective.QUEUE_WAIT:
+        return _obstacle(ctx) or "The operator adds capacity while runs are queued, and then keeps more headroom."
+    if name is Objective.LATENCY and latency.is_out_of_reach(ctx):
+        return "Runs take too long even without waiting. Make them faster, or relax the objective."
+    if experiment.is_futile(ctx, name):
+        return "More pods did not help. Check the agent and its dependencies, or relax the objective."
+    return _obstacle(ctx) or _progress(ctx)
+
+
+def _progress(ctx: DecisionContext) -> str:
+    if attempt := ctx.state.experiment.attempt:
+        return f"The operator is testing whether {'more pods help' if attempt.adds else 'fewer pods suffice'}."
+    if ctx.policy.state_in_memory:
+        return "The operator tests no additional pods, because it cannot remove pods that keep state in memory."
+    return "If the miss lasts and the pods are busy, the operator will test whether more pods help."
+
+
+def _response_to_memory(ctx: DecisionContext) -> str:
+    needed = crowding.memory_replicas(ctx) if ctx.work else crowding.replicas_after_kills(ctx)
+    if 2 * needed > ctx.current.replicas:
+        return _obstacle(ctx) or "The operator sizes the replicas for the memory that runs use."
+    if not ctx.limits_runs or is_memory_fixed(ctx):
+        return "Fewer runs per pod are not known to help. Raise the memory limit, or check for a leak."
+    return "Tuning is paused." if ctx.is_paused else "The operator lowers the workers and the cache to what fits."
+
+
+def _obstacle(ctx: DecisionContext) -> str:
+    """Return why no pod can be added, or an empty string."""
+    replicas = ctx.policy.replicas
+    if replicas.mode is not Mode.AUTO or ctx.policy.paused_scale_out:
+        return "The operator adds no pods, because scale-out is paused or replicas are not in Auto mode."
+    if ctx.state.routing.uneven:
+        return "More pods would get no traffic. See the UnevenLoad condition."
+    if ctx.current.replicas >= replicas.max:
+        return "The service has its maximum of replicas. Raise spec.tuning.replicas.max to allow more."
+    return ""

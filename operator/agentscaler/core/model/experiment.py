@@ -1,0 +1,90 @@
+"""Missed objectives, and the state of the experiment that tests whether more pods meet them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Objective(StrEnum):
+    """The fields of `spec.objectives`."""
+
+    LATENCY = "latency"
+    ERROR_RATE = "errorRate"
+    MEMORY = "memory"
+    QUEUE_WAIT = "queueWait"
+
+
+@dataclass(frozen=True)
+class Measurement:
+    """The mean value of an objective's signal over some runs."""
+
+    objective: Objective
+    value: float
+    runs: float
+    pods_per_rate: float = 0.0
+    """The pods that served these runs, per run per second."""
+
+
+@dataclass(frozen=True)
+class Miss:
+    """A period in which a signal is above its objective."""
+
+    measured: Measurement
+    since: float
+    seen_at: float
+    """When the signal was last above the objective."""
+    rose_at: float
+    """When the miss began, or last became clearly worse."""
+    replicas: int
+    """The replicas at the start."""
+    is_clear: bool = False
+    """Whether chance has been ruled out."""
+
+
+@dataclass(frozen=True)
+class Attempt:
+    """A step of the experiment that has not been judged yet."""
+
+    at: float
+    adds: bool
+    previous: float
+    """The `pods_per_rate` that returns if the step is taken back."""
+    before: tuple[Measurement, ...]
+    run_seconds: float = 0.0
+    """The mean run time before the step."""
+    is_applied: bool = False
+
+
+@dataclass(frozen=True)
+class Pause:
+    """The time between two tests in the same direction."""
+
+    at: float = 0.0
+    seconds: float = 0.0
+
+
+@dataclass(frozen=True)
+class Experiment:
+    """What is known about the effect of more pods on latency and errors."""
+
+    pods_per_rate: float = 0.0
+    """The pods that the service gets per run per second; 0 if the load alone sizes it."""
+    objective: Objective = Objective.LATENCY
+    """The objective for which pods were last added."""
+    attempt: Attempt | None = None
+    settled_at: float = 0.0
+    """Runs that ended earlier were affected by the previous step, a burst or a provider outage."""
+    measured: tuple[Measurement, ...] = ()
+    """The signals since then."""
+    tested: tuple[Measurement, ...] = ()
+    """The worst misses for which pods have been tried."""
+    futile: float = 0.0
+    """The pods per run per second that did not help; 0 unless the last pods that were added were taken back."""
+    more: Pause = Pause()
+    fewer: Pause = Pause()
+    subject: str = ""
+    """The version of the pods and the targets to which the tests and the pauses apply."""
+
+
+UNTESTED = Experiment()

@@ -1,0 +1,33 @@
+"""The closed loop for a service without a gate, which exports only what an HTTP instrumentation library does."""
+
+from __future__ import annotations
+
+from math import inf
+
+from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.signals.evaluation.derived import running_work
+from tests.support.core.closed_loop import Service
+
+EXPORTED = ("request", "latency", "errorRatio", "serviceTime", "memory", "targets")
+
+
+class Ungated(Service):
+    """Nothing limits the runs of a pod. Without `gauge`, the runs in flight are derived from the completed ones."""
+
+    def __init__(self, agent, rate, *, latency=None, gauge=True, pods=2, **more):
+        objectives = {"latency": {"quantile": "0.95", "targetMilliseconds": int(1000 * latency)}} if latency else {}
+        spec = {"objectives": objectives, "tuning": {"replicas": {"max": 40}, "workers": {"mode": "Off"}}}
+        load = rate if callable(rate) else lambda _: rate
+        super().__init__(agent, spec, rate=load, pods=pods, step=1.0, memory_lag=15.0, **more)
+        self.workers, self.gauge = inf, gauge
+
+    def _decide(self):
+        super()._decide()
+        self.workers = inf
+
+    def _observe(self):
+        seen, names = super()._observe(), (*EXPORTED, *["inFlight", "podsReporting"] * self.gauge)
+        signals = {name: each for name, each in seen.signals.items() if name.startswith(names)}
+        if not self.gauge and (derived := running_work(signals)):
+            signals[SignalName.IN_FLIGHT] = derived
+        return Observation(seen.evaluated_at, signals, seen.service_buckets, counts_cohorts=False)

@@ -1,0 +1,51 @@
+"""`status` and `explain` begin with the objectives."""
+
+from __future__ import annotations
+
+from agentscaler.cli.explain import explained, from_status
+from agentscaler.cli.objectives import objective_rows
+from tests.support.cli.output import NOW, printed
+
+MESSAGE = "latency is missed. More pods did not help.\nerrorRate has no data. Map [counters]."
+STATUS = {
+    "effective": {
+        "objectives": {
+            "queueWait": {"quantile": "0.99", "targetMilliseconds": 5000},
+            "latency": {"quantile": "0.95", "targetMilliseconds": 20000},
+            "errorRate": {"targetPercent": "0.5"},
+            "memory": {"targetPercent": 80},
+        }
+    },
+    "signals": [{"name": "latency", "value": "46", "health": "Fresh"}],
+    "conditions": [{"type": "ObjectivesMet", "status": "False", "reason": "ObjectiveMissed", "message": MESSAGE}],
+}
+
+
+def test_explain_begins_with_each_objective_its_value_and_the_response():
+    body = {"metadata": {"namespace": "agents", "name": "one"}, "status": STATUS}
+    lines = printed(explained(from_status(body, missing=""), full=False, now=NOW)).splitlines()
+    assert [" ".join(line.split()) for line in lines[2:7]] == [
+        "Objectives",
+        "OBJECTIVE TARGET MEASURED MESSAGE",
+        "latency p95 20s 46.00s latency is missed. More pods did not help.",
+        "errorRate 0.5% - errorRate has no data. Map [counters].",
+        "memory 80% - -",
+    ]
+
+
+def test_a_decision_record_gives_current_values():
+    values = {"latency": 12.0, "errorRatio": 0.01, "memoryMaxBytes": 2**29}
+    record = {
+        "observation": {"signals": {name: {"value": value} for name, value in values.items()}},
+        "target": {"memory_limit_bytes": 2**30},
+        "decision": {"conditions": [{"type": "ObjectivesMet", "message": "No objective is missed."}]},
+    }
+    assert [(row.measured, row.state.plain) for row in objective_rows(STATUS, record)] == [
+        ("12.00s", "Met."),
+        ("1.0%", "Above the target, but chance can explain that."),
+        ("50% (512.0Mi)", "Met."),
+    ]
+
+
+def test_nothing_is_called_met_that_an_older_operator_did_not_judge():
+    assert objective_rows({**STATUS, "conditions": []}) == ()

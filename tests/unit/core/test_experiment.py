@@ -1,0 +1,151 @@
+"""Latency, errors and memory decide the replicas of a service without a gate, and status says how they stand."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import Health, Signal, SignalName
+from agentscaler.core.model.policy import QuantileObjective
+from agentscaler.stored import stored_memory
+from tests.support.core.closed_loop import Agent, Service
+from tests.support.core.ungated import Ungated
+
+pytestmark = pytest.mark.slow
+with_and_without_gauge = pytest.mark.parametrize("gauge", [True, False], ids=["gauge", "histogram only"])
+
+
+def objectives(decision):
+    return next(each for each in decision.conditions if each.type is ConditionType.OBJECTIVES_MET)
+
+
+def reasons(service):
+    return {decision.reason for _, decision in service.decisions}
+
+
+def timing_out(**more):
+    return Ungated(Agent(seconds=10, pool=4, pool_timeout=5), 2, pods=4, **more)
+
+
+def lose(service, name, health):
+    observe = service._observe
+    service._observe = lambda: replace(seen := observe(), signals={**seen.signals, name: Signal(None, health)})
+    return service
+
+
+@with_and_without_gauge
+def test_a_pool_that_times_out_gets_pods_within_a_quarter_of_an_hour(gauge):
+    service = timing_out(gauge=gauge).run(1300)
+    assert service.figures(60, 200).failed_percent > 5
+    assert service.figures(900).failed_percent < 2.5
+    assert Reason.ERROR_OBJECTIVE in reasons(service)
+
+
+def test_a_stricter_latency_target_adds_pods():
+    service = Ungated(Agent(seconds=5, sigma=0.2, pool=2), 3, latency=120, pods=9).run(900)
+    stricter = replace(service.policy.objectives, latency=QuantileObjective(0.95, 12.0))
+    service.policy = replace(service.policy, objectives=stricter)
+    assert service.run(1200).figures(1800).p95 <= 14 < service.figures(600, 900).p95
+    assert Reason.LATENCY_OBJECTIVE in reasons(service)
+
+
+@pytest.mark.parametrize("kind", [Ungated, Service])
+def test_errors_that_pods_do_not_cure_keep_no_pods_after_a_peak(kind):
+    failing, twin = (
+        kind(Agent(seconds=10, error_ratio=ratio), rate=lambda at: 4 if at < 300 else 1, pods=6).run(2400)
+        for ratio in (0.1, 0.0)
+    )
+    assert failing.last.settings.replicas <= twin.last.settings.replicas + 1
+
+
+def test_a_miss_that_pods_do_not_cure_is_reported_and_then_stays_at_rest():
+    service = Ungated(Agent(seconds=10, sigma=0.1), 2, latency=5, gauge=False, pods=4).run(1800)
+    late = [decision for at, decision in service.decisions if at > 1200]
+    (condition,) = {objectives(each) for each in late}
+    assert (condition.status, condition.reason) == (False, Reason.OBJECTIVE_MISSED)
+    assert condition.message.startswith("latency is missed. More pods did not help.")
+    assert {each.diagnosis for each in late} == {Diagnosis.DEGRADED}
+    assert Reason.STEADY not in {each.reason for each in late}
+    assert service.share(ConditionType.OBJECTIVE_UNREACHABLE, 1200) == 1
+
+
+@pytest.mark.parametrize(("seconds", "is_tested"), [(20, False), (240, True)])
+def test_a_recovery_is_not_credited_to_pods_for_long(seconds, is_tested):
+    service = Ungated(Agent(seconds=10), 2, gauge=False, pods=4).run(300)
+    service.agent.error_ratio = 0.3
+    service.run(seconds).agent.error_ratio = 0.0
+    assert service.run(2400).last.settings.replicas <= service.figures(0, 300).max_pods + 1
+    assert (Reason.ERROR_OBJECTIVE in reasons(service)) is is_tested
+
+
+def test_overload_is_not_taken_for_a_provider_outage():
+    service = Ungated(
+        Agent(seconds=10, pool=15, pool_timeout=30), lambda at: 0.3 if at < 300 else 8, gauge=False, pods=1
+    )
+    assert service.run(900).figures(700).failed_percent < 1
+    assert Reason.HOLDING_DEPENDENCY not in reasons(service)
+
+
+def test_an_outage_in_which_runs_fail_at_once_keeps_the_pods_for_the_recovery():
+    service = Ungated(Agent(seconds=10), 2, pods=4).run(300)
+    before, service.agent.seconds, service.agent.error_ratio = service.last.settings.replicas, 0.5, 1.0
+    assert service.run(900).figures(300).min_pods >= before - 1
+
+
+def test_a_failed_error_query_takes_no_step_back():
+    service = timing_out().run(600)
+    before = service.state.experiment.pods_per_rate
+    lose(service, SignalName.ERROR_RATIO, Health.ERROR).run(1200)
+    assert service.state.experiment.pods_per_rate == before > 0
+    assert objectives(service.last).reason is Reason.NO_DATA
+
+
+def test_a_restart_keeps_the_pods_that_help():
+    service = timing_out().run(900)
+    before, service.state = service.last.settings.replicas, stored_memory.decode(stored_memory.encode(service.state))
+    assert service.run(400).figures(900).min_pods >= 0.7 * before
+
+
+def test_the_latency_limit_of_an_earlier_version_keeps_its_pods():
+    service = Ungated(Agent(seconds=10), 3, latency=60, pods=15).run(100)
+    service.state = stored_memory.decode({"version": 5, "latency_limit": {"concurrency": 2.0}})
+    assert service.run(300).last.settings.replicas >= 10
+    assert service.state.latency_limit is None
+
+
+def test_pods_with_state_are_not_added_for_a_test():
+    service = timing_out()
+    service.policy = replace(service.policy, state_in_memory=True)
+    assert Reason.ERROR_OBJECTIVE not in reasons(service.run(600))
+    assert "keep state in memory" in objectives(service.last).message
+
+
+def test_an_objective_without_a_metric_names_the_remedy():
+    service = lose(Ungated(Agent(), 1, latency=30), SignalName.LATENCY, Health.EMPTY).run(120)
+    condition = objectives(service.last)
+    assert (condition.status, condition.reason) == (None, Reason.NO_DATA)
+    assert "spec.signals.overrides.latency" in condition.message
+
+
+@with_and_without_gauge
+def test_runs_that_need_memory_get_the_pods_for_it(gauge):
+    figures = Ungated(Agent(seconds=10, per_run=80), 3, gauge=gauge, pods=12).run(1500).figures(600)
+    assert figures.min_pods >= 10  # the load alone needs 6
+    assert figures.kills <= 2
+
+
+@with_and_without_gauge
+@pytest.mark.parametrize("heap", [lambda _: 880, lambda pod: min(600 + pod.served, 900)], ids=["fixed", "growing"])
+def test_a_heap_that_does_not_follow_the_runs_adds_no_pods(heap, gauge):
+    full, twin = (Ungated(Agent(seconds=10, memory=each), 2, gauge=gauge, pods=4).run(1200) for each in (heap, None))
+    assert full.figures().max_pods == twin.figures().max_pods
+    assert "Raise the memory limit" in objectives(full.last).message
+
+
+def test_pods_that_keep_being_killed_by_their_load_get_help():
+    service = Ungated(Agent(seconds=10, per_run=80), 3, gauge=False, pods=1).run(1200)
+    assert service.figures(0, 60).failed_percent > 50
+    assert service.figures(600).failed_percent < 2
