@@ -1,6 +1,6 @@
 """A minimal agent with almost no overhead: `python -m benchmarks.gate.agent PORT`.
 
-It parses only as much HTTP as this benchmark's clients need. A POST gets a 2 kB response. A GET gets a stream of ten
+It parses only as much HTTP as this benchmark's clients need. A run gets a 2 kB response, or at /stream ten
 events per second, each of which contains the time at which it was sent.
 """
 
@@ -21,7 +21,7 @@ async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
     try:
         while True:
             head = await reader.readuntil(b"\r\n\r\n")
-            if head.startswith(b"GET /stream"):
+            if head.startswith(b"POST /stream"):
                 writer.write(STREAM)
                 while True:
                     writer.write(b"data: %.6f\n\n" % time.time())

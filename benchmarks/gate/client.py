@@ -10,7 +10,7 @@ from typing import TypeVar
 T = TypeVar("T")
 
 _REQUEST = b"POST /run HTTP/1.1\r\nHost: agent\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}"
-_STREAM = b"GET /stream HTTP/1.1\r\nHost: agent\r\n\r\n"
+_STREAM = b"POST /stream HTTP/1.1\r\nHost: agent\r\nContent-Length: 0\r\n\r\n"
 
 
 class RunClient:

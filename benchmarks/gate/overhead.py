@@ -77,10 +77,12 @@ def saturate(ways: Sequence[Way], rounds: int, seconds: float) -> None:
         way.row.most_runs_a_second = median(rates)
 
 
-def follow(way: Way, seconds: float) -> None:
-    late = asyncio.run(client.streams(way.port, STREAMS, seconds))
-    way.row.token_late_ms = 1000 * median(late)
-    way.row.streams_mebibytes = way.mebibytes
+def follow(ways: Sequence[Way], rounds: int, seconds: float) -> None:
+    """Measure the delay of a run's tokens. The paths take turns here too."""
+    results = [[median(asyncio.run(client.streams(way.port, STREAMS, seconds))) for way in ways] for _ in range(rounds)]
+    for way, delays in zip(ways, zip(*results, strict=True), strict=True):
+        way.row.token_late_ms = 1000 * median(delays)
+        way.row.streams_mebibytes = way.mebibytes
 
 
 def _gate_of(commit: str, current: Process) -> Process:
@@ -134,6 +136,5 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
         for way in ways:
             measure(way, rounds, seconds)
         saturate(ways, rounds, seconds)
-        for way in ways:
-            follow(way, seconds)
+        follow(ways, rounds, seconds)
     return [way.row for way in ways]
