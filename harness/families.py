@@ -150,6 +150,7 @@ FAMILIES = (
         for_kind=True,
         home=ROOT / "e2e/agents/openai-go",
     ),
+    Family("mcp-go-agent", {"mcp-go-agent": "."}, UNOPTIMIZED, for_kind=True, home=ROOT / "e2e/agents/mcp-go"),
     Family(
         "rust-agent",
         {"rust-agent": "rust-agent"},

@@ -30,6 +30,7 @@ class Pod:
         self.admin_url = f"http://127.0.0.1:{self._admin_port}"
         self.settings = directory / f"settings-{self.port}"
         self.settings.mkdir()
+        self.gate_variables: dict[str, str] = {}
 
     def start(self, server: str, client: str, jobs: int) -> None:
         python = python_command(server, self.directory)
@@ -41,6 +42,7 @@ class Pod:
         self.agent = self._process("agent", *agent)
         self._gate = self._process(
             "gate",
+            *("env", *map("=".join, self.gate_variables.items())),
             *(sys.executable, "-m", "agentscaler", "gate", f"--agent={self.agent_url}"),
             *(f"--listen=127.0.0.1:{self.port}", f"--admin=127.0.0.1:{self._admin_port}"),
             *(f"--settings-dir={self.settings}", *gate_options),

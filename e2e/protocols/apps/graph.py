@@ -1,4 +1,4 @@
-"""The graph that `langgraph dev` serves."""
+"""The graphs that `langgraph dev` serves."""
 
 from job import job
 from langgraph.graph import START, StateGraph
@@ -13,4 +13,11 @@ async def work(state: State) -> State:
     return {"text": await job(state["text"])}
 
 
+async def echo(state: State) -> State:
+    if state["text"] == "raise":
+        raise RuntimeError("the database is down")
+    return state
+
+
+chat = StateGraph(State).add_node(echo).add_edge(START, "echo").compile()
 graph = StateGraph(State).add_node(work).add_edge(START, "work").compile()
