@@ -1,3 +1,4 @@
+import gzip
 import json
 import tracemalloc
 
@@ -51,6 +52,11 @@ CASES = {
     "A2A over REST": (500, body({"task": task("TASK_STATE_FAILED")})),
     "JSON-RPC": (500, body(rpc(error={"code": -32603, "message": "down"}))),
     "MCP": (500, stream(("message", tool("Error executing tool research: 401")))),
+    "long MCP error": (500, stream(tool(LONG))),
+    "long MCP result": (200, stream(tool(LONG + json.dumps(tool("down")), is_error=False))),
+    "invalid MCP result": (500, stream(tool("MCP error -32602: Output validation error"))),
+    "timeout": (500, stream({"type": "abort", "reason": "The operation was aborted due to timeout"}, "[DONE]")),
+    "stop": (200, stream({"type": "abort", "reason": "This operation was aborted"}, "[DONE]")),
     "OpenAI chat": (500, stream({"error": {"type": "invalid_request_error", "code": "invalid_api_key"}}, "[DONE]")),
     "OpenAI responses": (500, stream(("response.failed", {"type": "response.failed", "response": {"a": LONG}}))),
     "JSON lines": (500, ("application/x-ndjson", '{"response": "a"}\n{"error": "down"}\n')),
@@ -81,6 +87,22 @@ def test_the_end_of_a_response_decides_however_it_is_split(case: str) -> None:
             for at in range(0, len(data), size):
                 outcome.feed(data[at : at + size])
             assert (outcome.conclude(), outcome.conclude()) == (expected, expected), size
+
+
+@pytest.mark.parametrize(
+    ("data", "expected"),
+    [
+        (gzip.compress(stream(TOKEN, ERROR)[1].encode()), 500),
+        (gzip.compress(stream(*[ERROR] * 2000, TOKEN)[1].encode()), 200),
+        (b"not gzip", 200),
+    ],
+    ids=["short", "long", "invalid"],
+)
+def test_a_compressed_response_counts_only_if_its_end_is_in_reach(data: bytes, expected: int) -> None:
+    outcome = Outcome(200, {"content-type": "text/event-stream", "content-encoding": "gzip"}.get)
+    outcome.feed(data[:5])
+    outcome.feed(data[5:])
+    assert outcome.conclude() == expected
 
 
 @pytest.mark.parametrize("kind", ["text/event-stream", "application/json"])

@@ -17,7 +17,7 @@ _CLIENT_CODES: Final = frozenset(
     }
 )
 _INVALID_CALL: Final = re.compile(
-    r'Unknown tool|Input validation error|MCP error -3260[12]|validating "arguments"'
+    r'Unknown tool|Input validation error|MCP error -3260[12](?!: Output)|validating "arguments"'
     r"|(Error executing tool \S+ )?\d+ validation errors? for (\w+Arguments|call\[)"
 )
 """How the SDKs of MCP begin the result of a call that never reached its tool."""
@@ -26,6 +26,8 @@ _CLOSING: Final = re.compile(
     re.IGNORECASE,
 )
 """The names of the events that a server still sends after an error."""
+FAILED_TOOL_END: Final = re.compile(rb'\],\s*"isError":\s*true[^{}]*\}[^{}]*\}\s*\Z')
+"""The end of an MCP result that is too long to parse. Its marker follows its text."""
 HINT: Final = re.compile(rb'rror(?:__)?"|failed"|FAILED"')
 """A JSON body without this has no marker, and need not be parsed."""
 
@@ -56,6 +58,8 @@ def verdict(value: object, event: str | None) -> int | None:
             | (str(), {"event": "error" | "RunError"})  # Langflow, Agno
         ):
             return FAILED
+        case str(), {"type": "abort", "reason": str(reason)} if "timeout" in reason.lower():
+            return FAILED  # Vercel AI. Any other abort is a user's stop.
         case "" | "message", {"error": error, **others} if error and others.keys().isdisjoint({"type", "event"}):
             return FAILED  # OpenAI-style. A named event can report the error of a tool.
         case _, {"jsonrpc": _, "result": {} as inner} | {"task": {} as inner} | {"statusUpdate": {} as inner}:

@@ -2,17 +2,21 @@
 
 import json
 import re
+import zlib
 from collections.abc import Callable
 from contextlib import suppress
 from itertools import islice
 from typing import Final
 
-from agentscaler_runtime.error_markers import HINT, SUCCEEDED, verdict
+from agentscaler_runtime.error_markers import FAILED, FAILED_TOOL_END, HINT, SUCCEEDED, verdict
 
 BODY_BYTES, EVENT_BYTES = 32_768, 8_192
 """How much of a JSON body, and of one event of a stream, is examined."""
 _BATCH_BYTES: Final = 2_048
 """A stream is examined only after this many bytes and at its end, so that a token costs almost nothing."""
+_END_BYTES: Final = 128
+_COMPRESSED_BYTES, _INFLATED_BYTES = 4_096, 65_536
+"""Only a short compressed response is examined, at its end. A decompressor for each stream would take 40 KiB."""
 _LAST_EVENTS: Final = 16
 _MAX_TOKENS: Final = 1_000
 _BLANK_LINE, _NEWLINE = re.compile(rb"\n\r?\n"), re.compile(rb"\n")
@@ -24,19 +28,25 @@ _TOKEN: Final = re.compile(r'"(?:[^"\\]++|\\.)*+"?|[\[\]{},]')
 class Outcome:
     """Follows one response. `header` looks up a response header by its lower-case name."""
 
-    __slots__ = ("_is_examined", "_separator", "_status", "_unread", "_verdict")
+    __slots__ = ("_compressed", "_is_examined", "_separator", "_status", "_unread", "_verdict")
 
     def __init__(self, status: int, header: Callable[[str], str | None]) -> None:
         kind = (header("content-type") or "").partition(";")[0].strip().lower()
         self._separator = _BLANK_LINE if kind == "text/event-stream" else _NEWLINE if _LINES.fullmatch(kind) else None
-        is_plain = header("content-encoding") in (None, "identity", "none")
-        self._is_examined = status < 300 and is_plain and (self._separator is not None or kind.endswith("json"))
+        encoding = header("content-encoding")
+        self._compressed = b"" if encoding in ("gzip", "deflate") else None
+        is_readable = self._compressed is not None or encoding in (None, "identity", "none")
+        self._is_examined = status < 300 and is_readable and (self._separator is not None or kind.endswith("json"))
         self._status, self._verdict = status, SUCCEEDED
         self._unread = b""
 
     def feed(self, chunk: bytes) -> None:
         """Take the next bytes of the body."""
         if not self._is_examined:
+            return
+        if self._compressed is not None:
+            self._is_examined = len(self._compressed) + len(chunk) <= _COMPRESSED_BYTES
+            self._compressed = self._compressed + chunk if self._is_examined else None
             return
         if self._separator is None:  # LangGraph sends blank lines until it has the result
             self._unread = (self._unread + chunk[: BODY_BYTES - len(self._unread)]).lstrip()
@@ -45,11 +55,16 @@ class Outcome:
         if len(self._unread) > _BATCH_BYTES:
             *events, rest = self._separator.split(self._unread)
             self._judge(events)
-            # The last two bytes can begin a separator.
-            self._unread = rest if len(rest) <= EVENT_BYTES + 2 else rest[:EVENT_BYTES] + b" " + rest[-2:]
+            is_long = len(rest) > EVENT_BYTES + _END_BYTES
+            self._unread = rest[:EVENT_BYTES] + b" " + rest[-_END_BYTES:] if is_long else rest
 
     def conclude(self) -> int:
         """Return the status that the response would have had if it had waited for its end. Feed nothing after this."""
+        if compressed := self._compressed:
+            self._compressed = None
+            with suppress(zlib.error):
+                body = zlib.decompressobj(zlib.MAX_WBITS | 32).decompress(compressed, _INFLATED_BYTES)  # either format
+                self.feed(body if len(body) < _INFLATED_BYTES else b"")
         unread, self._unread = self._unread, b""
         if self._separator is not None:
             self._judge(self._separator.split(unread))
@@ -65,7 +80,10 @@ class Outcome:
                 text = "\n".join(value for field, value in fields if field == "data")
             elif not text.startswith("{"):  # a comment
                 continue
-            if (found := verdict(_parse(text), name)) is not None:
+            found = verdict(value := _parse(text), name)
+            if len(event) > EVENT_BYTES and isinstance(value, dict) and value.keys() <= {"jsonrpc", "id", "result"}:
+                found = FAILED if FAILED_TOOL_END.search(event[-_END_BYTES:]) else found
+            if found is not None:
                 self._verdict = found
                 return
 
