@@ -8,6 +8,9 @@ Invariant: an objective holds pods only while they are being tested, or after it
 The second rule finds pods that were credited with a provider's recovery. Each direction has a pause that grows, so a
 settled service is rarely disturbed. The result is in pods per run per second, because the runs in flight include the
 waiting that the pods remove.
+
+A backlog is left to `bottleneck`. While a queue drains, latency and errors rise even with enough pods, so only the
+throughput can judge those pods, and it can do so sooner.
 """
 
 from __future__ import annotations
@@ -109,7 +112,7 @@ def _settled(ctx: DecisionContext, state: Experiment) -> Experiment:
     work, attempt = ctx.state.work[-1], state.attempt
     if provider.is_failing(ctx) or bottleneck.is_shared(ctx) or ctx.state.routing.uneven:
         return _moved(ctx, state, attempt.previous if attempt else state.pods_per_rate)
-    is_burst = attempt is None and (work.surge or work.jumped)
+    is_burst = attempt is None and (work.surge or work.jumped or ctx.state.backlog is not None)
     return replace(state, settled_at=ctx.now + ctx.amount(SignalName.SERVICE_TIME)) if is_burst else state
 
 

@@ -9,7 +9,7 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Measurement, Miss, Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS, Health, SignalName
 from agentscaler.core.model.state import LASTING_SECONDS
-from agentscaler.core.model.values import replace
+from agentscaler.core.model.values import last_result, replace
 
 SIGNALS = {
     Objective.LATENCY: SignalName.LATENCY,
@@ -18,6 +18,8 @@ SIGNALS = {
     Objective.QUEUE_WAIT: SignalName.QUEUE_WAIT,
 }
 _UNRESOLVED = (Reason.HISTOGRAM_COARSE, Reason.HISTOGRAM_SATURATED)
+_SHORTER_RATES = ((SignalName.REQUEST_RATE_120, 120.0, 1.0), (SignalName.REQUEST_RATE_60, 60.0, 3.0))
+"""Each with its window, and the standard deviations by which it may differ from the result."""
 QUANTILE_NOISE = 1.2
 """A high quantile of n run times is off by about this share, divided by the square root of n."""
 MIN_RUNS = 10.0
@@ -50,11 +52,15 @@ def missed(ctx: DecisionContext) -> tuple[Objective, ...]:
     return tuple(each.measured.objective for each in ctx.state.misses if each.is_clear)
 
 
+@last_result
 def run_rate(ctx: DecisionContext) -> float:
-    """Return the runs per second over five minutes, as far as the last minute agrees."""
-    recent, usual = ctx.amount(SignalName.REQUEST_RATE_60), ctx.amount(SignalName.REQUEST_RATE_300)
-    noise = NOISE_SIGMAS * sqrt(max(recent, usual, 0.0) / ctx.observation.rate_seconds)
-    return max(min(max(usual or recent, recent - noise), recent + noise), 0.0)
+    """Return the runs per second over five minutes, as far as the shorter and noisier rates agree."""
+    rate = ctx.value(SignalName.REQUEST_RATE_300)
+    for name, seconds, sigmas in _SHORTER_RATES:
+        if (recent := ctx.value(name)) is not None:
+            noise = sigmas * sqrt(max(recent, rate or 0.0, 0.0) / seconds)
+            rate = min(max(rate or recent, recent - noise), recent + noise)
+    return max(rate or 0.0, 0.0)
 
 
 def measure(ctx: DecisionContext, objective: Objective) -> Measurement | None:

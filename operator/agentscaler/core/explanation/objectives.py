@@ -79,7 +79,7 @@ def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
 def _response(ctx: DecisionContext, name: Objective) -> str:
     """Return what the operator does about a miss, or why it cannot help."""
     if name is Objective.MEMORY:
-        return _response_to_memory(ctx)
+        return f"A pod has recently exceeded it. {_response_to_memory(ctx)}"
     if provider.is_failing(ctx) or bottleneck.is_shared(ctx):
         return "The model provider or another shared dependency is the cause, so more pods would not help."
     if name is Objective.QUEUE_WAIT:
