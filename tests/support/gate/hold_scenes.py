@@ -307,6 +307,18 @@ async def long_outage(stage):
     return await asyncio.gather(*map(call, range(45)))
 
 
+async def partial_outage(stage):
+    async def answer(_, prompt):
+        fails = prompt.startswith("bad") or random.Random(f"{prompt} {stage.received[prompt]}").random() < 0.3
+        return 500 if fails else await asyncio.sleep(1, 200)
+
+    await stage.start(answer)
+    await stage.run("bad before")
+    *_, beside = await asyncio.gather(*(stage.run(str(n), n / 3) for n in range(120)), stage.timed(stage.run("bad", 5)))
+    _, alone = await stage.timed(stage.run("bad after"))
+    return {"failed": stage.failed, "sent": stage.received["bad before"], "beside": beside[1] - 5, "alone": alone}
+
+
 async def play(scene):
     """Return what a scene observed, and the log of its holds."""
     random.seed(0)
@@ -321,6 +333,6 @@ if __name__ == "__main__":
     logging.getLogger().setLevel(logging.ERROR)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
-    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage)
+    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -139,3 +139,13 @@ def test_an_outage_logs_one_line_a_minute_without_the_text_of_a_request(seen, lo
     assert seen["long_outage"] == [503] * 45
     why = "The agent gets the error of its first attempt, so that it can retry or fall back."
     assert logged["long_outage"] == [f"The hold of a call to main has ended (first_attempt). {why}"] * 2
+
+
+def test_a_partial_outage_with_status_500_fails_only_the_prompts_that_always_fail(seen):
+    assert seen["partial_outage"]["failed"] == ["bad before", "bad", "bad after"]
+
+
+def test_a_prompt_that_always_fails_still_fails_soon(seen):
+    assert seen["partial_outage"]["sent"] == 3, "without a sign of an outage, only the SDK repeats it"
+    assert seen["partial_outage"]["alone"] < 15
+    assert seen["partial_outage"]["beside"] < 40

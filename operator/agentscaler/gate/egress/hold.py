@@ -45,8 +45,12 @@ HANG_SECONDS: Final = 4.5
 SHORT_TIMEOUT_SECONDS: Final = 15.0
 """A client that waits no longer than this gets its timeout, which no quick answer can imitate."""
 PROBES_PER_OPEN_PERIOD: Final = 10
+CURED_SECONDS: Final = 120.0
+"""For this long after a retry has cured a 500 or 502, the target counts as being in a partial outage."""
+_AMBIGUOUS: Final = (500, 502)
+"""Statuses that an outage or the call itself can cause."""
 _SPACING_SECONDS: Final = 4.0
-"""Delay of a client's first retry after a 502 or 504, which only the client may repeat. Later ones wait twice that."""
+"""Delay of a client's first retry after it has got a 502 or 504. Later ones wait twice that."""
 _POLL_SECONDS: Final = 0.25
 _ANSWER_DECAY: Final = 0.9
 
@@ -70,6 +74,7 @@ class _Health:
         hang_seconds: The longest timeout with which a call would wait in vain as that one did, or 0 if it was quick.
         is_silent: Whether that attempt ended without a status.
         answer_seconds: The longest time that a recent success took to begin its response.
+        cured_at: When a call last succeeded after it had got a 500 or 502.
     """
 
     route: Route
@@ -81,6 +86,7 @@ class _Health:
     hang_seconds: float = 0.0
     is_silent: bool = False
     answer_seconds: float = 0.0
+    cured_at: float = -math.inf
 
 
 @dataclass(slots=True)
@@ -117,6 +123,8 @@ class Holds:
         runs can send the same prompt, and the retry of each must be held."""
         self.calls: TTLCache[Hashable, _Call] = TTLCache(2_000, 120)
         """The calls that have failed, by their identity and the number of the SDK's next retry."""
+        self.suspects: TTLCache[Hashable, None] = TTLCache(2_000, 60)
+        """The identities of the calls that have got a 500 or 502."""
         self._targets: LRUCache[Route, _Health] = LRUCache(MAX_ROUTES)
 
     def applies(self, provider: str, operation: Operation) -> bool:
@@ -262,6 +270,9 @@ class Hold:
         now, health = time.monotonic(), self.health
         health.budget.succeeded(ends_outage=self._is_probe)
         health.answer_seconds = max(now - self._sent_at, _ANSWER_DECAY * health.answer_seconds)
+        if self._holds.suspects and (identity := self._identity()) in self._holds.suspects:
+            self._holds.suspects.pop(identity, None)
+            health.cured_at = now
         if self.applies:
             self._kind.succeeded(now, self._throttled)
 
@@ -287,6 +298,8 @@ class Hold:
             self._kind.throttled(now, self._throttled)
             self._throttled += 1
         self._overtaken += self._route.worked_at > self._failed_at
+        if status in _AMBIGUOUS and self.is_repeatable:
+            self._holds.suspects[self._identity()] = None
         self._status, self._failed_at = status, now
         turn.failures += 1
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
@@ -326,9 +339,16 @@ class Hold:
     def _is_safe(self, status: int | None, now: float) -> bool:
         if status is None:
             return self.applies and (self.body.whole or self.body.can_be_sent)
-        # Outside an outage, other server errors are probably about the call itself.
-        is_refusal = now - max(self._sent_at, self.body.sent_at) < REFUSAL_SECONDS and (status == 503 or self._was_open)
+        # Without a sign of an outage, other server errors are probably about the call itself.
+        is_outage = status == 503 or self._was_open or (status in _AMBIGUOUS and self._seems_transient(now))
+        is_refusal = is_outage and now - max(self._sent_at, self.body.sent_at) < REFUSAL_SECONDS
         return self.is_repeatable and self.body.whole and (status in (429, 529) or is_refusal)
+
+    def _seems_transient(self, now: float) -> bool:
+        """Return whether a 500 or 502 is worth a retry, because one has recently cured such a failure."""
+        # Only the success of other calls would end the hold of a prompt that always fails.
+        ends_soon = self._turn.failures <= FREE_RETRIES or self._overtaken > 0
+        return ends_soon and now - self.health.cured_at < CURED_SECONDS
 
     def _reason_not_to_retry(self, status: int | None, delay_seconds: float, now: float) -> HoldEnd | None:
         if not self._is_safe(status, now):
