@@ -1196,8 +1196,8 @@ spec:
                         - message: the size must be a quantity up to 1Ti, such as 256Mi or 1G
                           rule: string(self).matches('^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$') && quantity(string(self)).compareTo(quantity('1Ti'))
                             <= 0
-                        description: 'Initial cache size, as a quantity. Effective default: in mode Auto, the geometric mean
-                          of min and max.'
+                        description: 'Initial cache size, as a quantity. A change applies at once. Effective default: in mode
+                          Auto, the geometric mean of min and max.'
                       ttlSeconds:
                         description: Time to live (TTL) of cache entries.
                         type: object
@@ -1221,13 +1221,14 @@ spec:
                             maximum: 604800
                             minimum: 1
                             type: integer
-                            description: 'Maximum TTL, in seconds. Effective default: 3600.'
+                            description: 'Maximum TTL, in seconds. Effective default: `initial` if you set that, otherwise
+                              3600.'
                           initial:
                             maximum: 604800
                             minimum: 1
                             type: integer
-                            description: 'Initial TTL, in seconds. Effective default: in mode Auto, the geometric mean of
-                              min and max.'
+                            description: 'Initial TTL, in seconds. A change applies at once. Effective default: in mode Auto,
+                              the geometric mean of min and max, or max with `gate.cache`.'
                   circuitBreaker:
                     description: Circuit breaker for provider calls, with resilience4j's field names.
                     type: object
@@ -1272,8 +1273,9 @@ spec:
                             description: 'Initial threshold, in percent. Effective default: in mode Auto, 50 or the nearest
                               bound.'
                       waitDurationInOpenStateSeconds:
-                        description: How long an open breaker rejects calls before it allows trial calls. The operator does
-                          not tune it, so min and max only limit the initial value.
+                        description: How long the agent's own breaker rejects calls before it allows trial calls. A gate sends
+                          a trial call after a tenth of this time, and at least every 5 seconds. The operator does not tune
+                          it, so min and max only limit the initial value.
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .min

@@ -342,7 +342,7 @@ class Reason(StrEnum):
     INITIAL = "Initial"
     """On decisions. The operator set the initial values of the workers, cache or circuit breaker."""
     MANUAL = "Manual"
-    """On decisions. The spec set the value, for example through `spec.replicas` or `initial` outside mode Auto."""
+    """On decisions. The spec set the value, for example through `spec.replicas` or an `initial` value."""
     RESTARTED_FROM_SIZE = "RestartedFromSize"
     """On decisions. `spec.replicas` was changed in mode Auto, and autoscaling continues from that count. No pod is
     restarted. To keep a fixed count, set `spec.tuning.replicas.mode` to Off."""
@@ -430,11 +430,11 @@ class Reason(StrEnum):
     the replica count, because more pods would only send more calls. Raise the provider's quota, or set
     `spec.gate.maxConcurrentCalls`."""
     UPSTREAM_FAILING = "UpstreamFailing"
-    """On decisions. Calls to the model provider are failing, and the operator adjusted the circuit breaker. It opens
-    sooner if most calls fail, and later otherwise. Check the provider."""
+    """On decisions. Calls to the model provider are failing, and the operator adjusted the circuit breaker. A gate's
+    breaker opens sooner. The agent's own opens sooner if most calls fail, and later otherwise. Check the provider."""
     UPSTREAM_RECOVERED = "UpstreamRecovered"
-    """On decisions. The model provider has been healthy for two minutes, and the operator reset the circuit breaker to
-    its initial values."""
+    """On decisions. The model provider has been healthy for two minutes, or 15 with `spec.gate.providers`, and the
+    operator reset the circuit breaker to its initial values."""
     MORE_PODS_THAN_CALLS = "MorePodsThanCalls"
     """On `ScalingLimited` (True). There are more pods than `spec.gate.maxConcurrentCalls`. Each pod may always make one
     call, so the total can exceed the limit. Lower `spec.tuning.replicas.max` or raise the limit."""
@@ -462,7 +462,7 @@ class Reason(StrEnum):
     """On decisions. The cache is evicting entries and memory is free, so the operator enlarged it. To cap the size, set
     `spec.tuning.cache.max`."""
     CACHE_EXPIRING = "CacheExpiring"
-    """On decisions. Expired entries account for many cache misses, so the operator raised the TTL. To cap it, set
+    """On decisions. Many cache entries expire, so the operator raised the TTL to its maximum. To cap it, set
     `spec.tuning.cache.ttlSeconds.max`."""
 
     # Capacity, latency and load balancing

@@ -149,9 +149,10 @@ class TtlRange(Model):
     min: Annotated[int, Field(ge=1, le=604_800)] | None = None
     """Minimum TTL, in seconds. Effective default: 60."""
     max: Annotated[int, Field(ge=1, le=604_800)] | None = None
-    """Maximum TTL, in seconds. Effective default: 3600."""
+    """Maximum TTL, in seconds. Effective default: `initial` if you set that, otherwise 3600."""
     initial: Annotated[int, Field(ge=1, le=604_800)] | None = None
-    """Initial TTL, in seconds. Effective default: in mode Auto, the geometric mean of min and max."""
+    """Initial TTL, in seconds. A change applies at once. Effective default: in mode Auto, the geometric mean of min
+    and max, or max with `gate.cache`."""
 
 
 class Cache(Model):
@@ -168,7 +169,8 @@ class Cache(Model):
     """Maximum cache size, as a quantity. With `gate.cache`, the gate's memory limit also caps it.
     Effective default: 1Gi."""
     initial: Size | None = None
-    """Initial cache size, as a quantity. Effective default: in mode Auto, the geometric mean of min and max."""
+    """Initial cache size, as a quantity. A change applies at once. Effective default: in mode Auto, the geometric mean
+    of min and max."""
     ttl_seconds: TtlRange | None = None
     """Time to live (TTL) of cache entries."""
 
@@ -208,8 +210,9 @@ class CircuitBreaker(Model):
     failure_rate_threshold_percent: ThresholdRange | None = None
     """Failure rate at which the breaker opens."""
     wait_duration_in_open_state_seconds: WaitRange | None = None
-    """How long an open breaker rejects calls before it allows trial calls. The operator does not tune it, so min and
-    max only limit the initial value."""
+    """How long the agent's own breaker rejects calls before it allows trial calls. A gate sends a trial call after a
+    tenth of this time, and at least every 5 seconds. The operator does not tune it, so min and max only limit the
+    initial value."""
 
 
 class Tuning(Model):

@@ -4,8 +4,8 @@
     replicas = the load expected when a new pod is ready, plus headroom, divided by the runs that a pod can serve
 
 The `estimators` turn signals into load, memory use and capacity. `sizing` computes each setting from them, and
-`constraints` bounds the results. The cache gets the memory that workers leave, and the circuit breaker trips early
-while most provider calls fail.
+`constraints` bounds the results. The cache gets the memory that runs do not need, and the circuit breaker follows the
+provider's health.
 
 Invariants, whatever the signals say:
 - no setting leaves the user's bounds, and zero replicas mean zero;
@@ -38,7 +38,8 @@ from agentscaler.core.model.state import Change, ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.breaker import tune_breaker
-from agentscaler.core.sizing.cache import tune_cache
+from agentscaler.core.sizing.cache import idle_worker_limits, tune_cache
+from agentscaler.core.sizing.edits import apply_edits, initial_values
 from agentscaler.core.sizing.exploration import scout_runs
 from agentscaler.core.sizing.proposal import Proposal, apply_limits
 from agentscaler.core.sizing.replacement import replace_leaking_pod
@@ -66,7 +67,8 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
             ),
         )
     found = limits(ctx)
-    proposal = apply_limits(compute_workers(ctx, proposal), SettingName.WORKERS, found)
+    proposal = compute_workers(ctx, apply_edits(ctx, proposal))
+    proposal = apply_limits(proposal, SettingName.WORKERS, (*idle_worker_limits(ctx, proposal), *found))
     proposal = apply_limits(tune_cache(ctx, proposal), SettingName.CACHE, found)
     proposal = apply_limits(keep_unavailable(ctx, compute_replicas(ctx, proposal)), SettingName.REPLICAS, found)
     ctx, proposal = replace_leaking_pod(ctx, proposal)
@@ -126,6 +128,7 @@ def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
         state,
         settings=settings,
         decided_at=ctx.now,
+        initial=initial_values(ctx),
         tuned_at=ctx.now if tuned else state.tuned_at,
         changes=(*changes, Change(ctx.now, added)) if added else changes,
         starting_pods=tuple(pod.name for pod in starting_pods(ctx)),

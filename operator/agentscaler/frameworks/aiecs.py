@@ -89,7 +89,7 @@ PRESET: Final = Preset(
     spec_defaults(
         tuning={
             "workers": {"initial": 10},
-            "cache": {"initial": "100Mi", "ttlSeconds": {"initial": 300}},
+            "cache": {"initial": "100Mi", "ttlSeconds": {"max": 3600, "initial": 300}},
             "circuitBreaker": {
                 "failureRateThresholdPercent": {"initial": 50},
                 "waitDurationInOpenStateSeconds": {"initial": 60},

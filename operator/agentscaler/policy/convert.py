@@ -41,7 +41,9 @@ def to_policy(spec: AgentDeploymentSpec) -> Policy:
         replicas=_replicas(_set(settings.replicas), spec.replicas, spec.gate),
         workers=_workers(_set(settings.workers)),
         cache=_cache(settings.cache, in_sidecar=spec.gate is not None and spec.gate.cache is not None),
-        breaker=_breaker(settings.circuit_breaker),
+        breaker=_breaker(
+            settings.circuit_breaker, in_sidecar=spec.gate is not None and spec.gate.providers is not None
+        ),
         state_in_memory=spec.statefulness == "inMemory",
         replaces_leaking_pods=bool(spec.replace_leaking_pods),
         paused_scale_in=_set(spec.paused_scale_in),
@@ -125,13 +127,14 @@ def _cache(block: tuning.Cache | None, *, in_sidecar: bool) -> CachePolicy:
     return CachePolicy(Mode(_set(block.mode)), to_range(block), to_range(_set(block.ttl_seconds)), in_sidecar)
 
 
-def _breaker(block: tuning.CircuitBreaker | None) -> BreakerPolicy:
+def _breaker(block: tuning.CircuitBreaker | None, *, in_sidecar: bool) -> BreakerPolicy:
     if block is None:
         return BreakerPolicy(Mode.OFF)
     return BreakerPolicy(
         mode=Mode(_set(block.mode)),
         failure_rate_threshold_percent=to_range(_set(block.failure_rate_threshold_percent)),
         wait_duration_in_open_state_seconds=to_range(_set(block.wait_duration_in_open_state_seconds)),
+        in_sidecar=in_sidecar,
     )
 
 

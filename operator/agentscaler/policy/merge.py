@@ -14,7 +14,7 @@ from agentscaler.api.rules import Model
 from agentscaler.api.schedules import DAYS, Schedule
 from agentscaler.api.signals import WINDOWS_SECONDS, Signals
 from agentscaler.api.spec import AgentDeploymentSpec
-from agentscaler.api.tuning import Behavior, Tuning
+from agentscaler.api.tuning import Behavior, TtlRange, Tuning
 from agentscaler.frameworks.defaults import BASE, HPA_BEHAVIOR, SpecDefaults
 from agentscaler.policy import choices
 
@@ -71,6 +71,8 @@ def _bounds(specified: Model | None, values: dict[str, Any], mode: str | None) -
     numbers = {name: parse_size(values[name]) for name in names}
     own = [numbers[name] for name in names if getattr(specified, name, None) is not None]
     low, high = min([numbers["min"], *own]), max([numbers["max"], *own])
+    if isinstance(specified, TtlRange) and specified.initial is not None and specified.max is None:
+        high = specified.initial  # only the user can allow answers that are older than the TTL that they have stated
     bounds: dict[str, int | None] = {"min": low, "max": high}
     if "initial" in numbers:
         # The other modes deliver the initial value, so it must come from the user.

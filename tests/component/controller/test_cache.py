@@ -21,6 +21,6 @@ async def test_evicting_cache_grows_in_steps_and_reports_the_reason(stage: Stage
         stage.agents.values |= {SignalName.MEMORY_MAX_BYTES: held, SignalName.MEMORY_MEAN_BYTES: held}
         stage.report()
         await stage.tick()
-    await stage.until(lambda: stage.tuning()["cache"]["maxBytes"] == 96 * MEBIBYTE, "a larger cache")
+    await stage.until(lambda: stage.tuning()["cache"]["maxBytes"] == 128 * MEBIBYTE, "a larger cache")
     assert stage.status()["lastDecision"]["reason"] == "CacheEvicting"
-    assert any("it is evicting entries (96Mi" in note for _, note in stage.events())
+    assert any("it is evicting entries (128Mi" in note for _, note in stage.events())

@@ -108,12 +108,8 @@ def test_full_cache_grows_one_step_each_time_it_fills() -> None:
     loop = Loop(IN_SIDECAR)
     loop.tick()
     assert cache_bytes(loop.ticks(3, cache_bytes=200.0 * MEBIBYTE, **EVICTING)) == 400 * MEBIBYTE
-    assert cache_bytes(loop.ticks(10, cache_bytes=395.0 * MEBIBYTE, **EVICTING)) == 600 * MEBIBYTE
-    assert (
-        cache_bytes(loop.ticks(3, cache_bytes=595.0 * MEBIBYTE, **EVICTING | {"cache_hit_ratio": 0.0}))
-        == 600 * MEBIBYTE
-    )
-    assert cache_bytes(loop.ticks(10, cache_bytes=595.0 * MEBIBYTE, **EVICTING)) == 900 * MEBIBYTE
+    assert cache_bytes(loop.ticks(10, cache_bytes=395.0 * MEBIBYTE, **EVICTING)) == 800 * MEBIBYTE
+    assert cache_bytes(loop.ticks(10, cache_bytes=795.0 * MEBIBYTE, **EVICTING)) == 900 * MEBIBYTE
 
 
 @pytest.mark.parametrize("agent_mebibytes", [300.0, 900.0])

@@ -128,7 +128,7 @@ class TestCache:
         loop.ticks(90)
         assert (
             loop.tick(cache_expired_rate=1.5, cache_miss_rate=2.0, cache_hit_ratio=0.3).settings.cache.ttl_seconds
-            == 900
+            == 3600
         )
 
 
@@ -231,7 +231,7 @@ class TestModes:
         cache = replace(POLICY.cache, max_bytes=Range(300 * MEBIBYTE, 512 * MEBIBYTE))
         loop.policy = replace(POLICY, workers=replace(by_hand, initial=6), cache=cache)
         assert loop.tick().summary == (
-            "workers 4 -> 6, cache 181Mi, 600s -> 300Mi, 600s: set in the spec; the minimum is 300Mi"
+            "workers 4 -> 6, cache 181Mi, 600s -> 300Mi, 600s: set in the spec; spec.tuning.cache has a higher minimum"
         )
 
     def test_adoption_outside_auto_keeps_replicas_until_spec_replicas_changes(self) -> None:

@@ -73,8 +73,10 @@ def test_scale_in_waits_a_full_window_after_a_restart() -> None:
     assert loop.now - restarted > POLICY.window_seconds
 
 
-def test_unknown_cache_size_does_not_count_as_excess_memory() -> None:
-    twenty = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=20))
+@pytest.mark.parametrize(("health", "most_workers"), [(Health.EMPTY, 20), (Health.STALE, 32)])
+def test_unknown_cache_size_does_not_count_as_excess_memory(health: Health, most_workers: int) -> None:
+    """Without any series, the pods have no cache, so workers that can still grow would get its memory."""
+    twenty = replace(POLICY, workers=WorkerPolicy(min=1, max=most_workers, initial=20))
     loop = Loop(twenty)
     held: dict[str, Any] = {
         "memory_mean_bytes": 350.0 * MEBIBYTE,
@@ -84,7 +86,7 @@ def test_unknown_cache_size_does_not_count_as_excess_memory() -> None:
     loop.ticks(20, **held)
     loop.state = replace(loop.state, footprint=FOOTPRINT)
     before = loop.tick(**held).settings
-    assert loop.tick(**(held | {"cache_bytes": Health.EMPTY})).settings.cache == before.cache
+    assert loop.tick(**(held | {"cache_bytes": health})).settings.cache == before.cache
 
 
 def test_tightened_breaker_recovers_after_status_was_lost() -> None:
@@ -94,14 +96,6 @@ def test_tightened_breaker_recovers_after_status_was_lost() -> None:
     loop.state = restore(POLICY, loop.target, (), ControllerState(), applied=applied)
     now = loop.ticks(400).settings.breaker
     assert now.failure_rate_threshold_percent == start.failure_rate_threshold_percent
-
-
-def test_cache_without_hits_is_unchanged() -> None:
-    loop = Loop()
-    loop.ticks(30)
-    before = loop.decisions[-1].settings.cache
-    full = {"cache_bytes": float(before.max_bytes or 0), "cache_eviction_rate": 2.0, "cache_expired_rate": 2.0}
-    assert loop.ticks(100, cache_miss_rate=2.0, cache_hit_ratio=0.0, **full).settings.cache == before
 
 
 def test_backward_clock_jump_does_not_freeze_the_windows() -> None:

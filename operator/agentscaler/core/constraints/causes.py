@@ -159,6 +159,7 @@ class Cause(Enum):
     PAUSED_SCALE_IN = Reason.PAUSED, "scale-in is paused"
     PAUSED_SCALE_OUT = Reason.PAUSED, "scale-out is paused", "Scale-out is paused."
     MEMORY = Reason.MEMORY_LIMITED, "a pod has enough memory for {runs} concurrent run(s)"
+    IDLE_WORKERS = Reason.MEMORY_LIMITED, "the load needs at most {max} worker(s), so the cache gets the other memory"
     KILLS = Reason.MEMORY_PRESSURE, "pods were OOMKilled or low on memory, so workers are capped at {runs} for now"
     LEAST_WORKERS = (
         Reason.MEMORY_PRESSURE,

@@ -59,6 +59,7 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
     """Return the settings to apply: the recommendation in Auto mode, else the user's value, else the live value.
 
     Switching a mode to Off under load therefore keeps the capacity that serves it.
+    The `max` of a pod's setting still applies.
     """
     policy, live = ctx.policy, ctx.live
     if ctx.is_stopped:  # never remove pods that another autoscaler or an older object controls
@@ -73,7 +74,8 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
         replicas = max(replicas, live.replicas) if ctx.target.may_grow else live.replicas
     if not replicas and policy.replicas.max and _ends_sleep(ctx):
         replicas = 1
-    workers = recommended.workers if policy.workers.mode is Mode.AUTO else policy.workers.initial or live.workers
+    kept = live.workers and min(live.workers, policy.workers.max)
+    workers = recommended.workers if policy.workers.mode is Mode.AUTO else policy.workers.initial or kept
     cache = recommended.cache if policy.cache.mode is Mode.AUTO else map_values(live.cache, policy.cache, _configured)
     breaker = (
         recommended.breaker
@@ -125,4 +127,4 @@ def clamp_to_ranges(values: _Values, policy: CachePolicy | BreakerPolicy) -> _Va
 
 
 def _configured(bounds: Range, value: int | None) -> int | None:
-    return value if bounds.initial is None else bounds.initial
+    return (value and min(value, bounds.max)) if bounds.initial is None else bounds.initial

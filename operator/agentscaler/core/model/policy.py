@@ -234,6 +234,8 @@ class BreakerPolicy:
     mode: Mode = Mode.AUTO
     failure_rate_threshold_percent: Range | None = None
     wait_duration_in_open_state_seconds: Range | None = None
+    in_sidecar: bool = False
+    """The breaker is the gate's, which holds calls or lets the agent fall back. Any other breaker rejects calls."""
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.experiment import UNTESTED, Experiment, Miss
 from agentscaler.core.model.leak import NO_CLIMB, Climb, Leak, Replacement
 from agentscaler.core.model.open_calls import NO_CALLS, Knee
-from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.usage import UNMEASURED, Usage
 from agentscaler.core.model.values import replace
 
@@ -281,6 +281,14 @@ class Routing:
 
 
 @dataclass(frozen=True)
+class InitialValues:
+    """The values from which the spec lets tuning start."""
+
+    cache: Cache
+    breaker: Breaker
+
+
+@dataclass(frozen=True)
 class ControllerState:
     """The state carried from one decision to the next. It is stored in status, except for `TRANSIENT_FIELDS`.
 
@@ -319,6 +327,8 @@ class ControllerState:
     """A lower replica count that the user requested for stateful pods, and that the load has not allowed yet."""
     stopped: bool = False
     """Whether the Deployment was scaled to zero by hand. It stays there until the user sets another count."""
+    initial: InitialValues | None = None
+    """The last processed initial values. When one changes, tuning restarts once from it."""
     reporting_image: str | None = None
     """The image of a queue worker whose pods have exported their runs; None if they never have."""
 

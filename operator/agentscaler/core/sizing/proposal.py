@@ -29,6 +29,10 @@ class Proposal:
     """The limits that have changed a setting."""
     leaving_pod: str | None = None
 
+    def is_edited(self, setting: SettingName) -> bool:
+        """Return whether this decision applies an edit of a setting. Tuning would hide its value and its reason."""
+        return any(step.rule == "edit" and step.knob is setting for step in self.steps)
+
     def set(
         self, rule: str, setting: SettingName, value: int | Cache | Breaker, reason: Reason, message: str
     ) -> Proposal:
