@@ -16,7 +16,7 @@ from rich.progress import Progress
 
 from agentscaler.simulate.score import Row
 from agentscaler.simulate.traces.suite import Load
-from benchmarks.control import bars, contest_report, data, plot, scenario_report, step, table
+from benchmarks.control import bars, burst, contest_report, data, plot, scenario_report, step, table
 from benchmarks.control.bench import Bench, Only
 from benchmarks.control.cells import PROCESSES, Entry
 from benchmarks.control.contest import Arm, Contest, contest
@@ -34,7 +34,7 @@ from benchmarks.control.tuning import PAIR
 from benchmarks.control.versions import Version
 
 FOLDER = Path(__file__).parent.parent
-AGENTS, RANDOM, OBJECTIVES, STEP = "agents", "random", "objectives", "step"
+AGENTS, RANDOM, OBJECTIVES, STEP, BURST = "agents", "random", "objectives", "step", "burst"
 """Names of the parts that do not run on the traces."""
 USUAL = (AGENTS, RANDOM, OBJECTIVES, *(part.name for part in PARTS))
 SEEDS, SCENARIO_SEEDS, REQUEST_SEEDS = 5, 10, 2
@@ -114,7 +114,7 @@ class Findings:
 
 def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="benchmarks.control", description=__doc__)
-    add, names = parser.add_argument, [*USUAL, *(part.name for part in MORE), STEP]
+    add, names = parser.add_argument, [*USUAL, *(part.name for part in MORE), STEP, BURST]
     defaults = f"{SEEDS}; {SCENARIO_SEEDS} for agent scenarios, and {REQUEST_SEEDS} for each random agent"
     add("--seeds", type=int, help=f"number of random seeds (default: {defaults})")
     add("--full", action="store_true", help="run all parts, and add two weeks of the mlarge trace")
@@ -151,7 +151,7 @@ def _arguments() -> argparse.Namespace:
     named = arguments.trace
     arguments.loads = tuple(each for each in (*usual, *NATURES) if each.name in named) if named else usual
     # Scenarios and bursty loads have their own durations. The step draws them from the measured calls.
-    needed = bool(set(arguments.part) - {AGENTS, RANDOM, OBJECTIVES}) and any(
+    needed = bool(set(arguments.part) - {AGENTS, RANDOM, OBJECTIVES, BURST}) and any(
         isinstance(each, Load) for each in arguments.loads
     )
     arguments.data = data.choose(parser, synthetic=arguments.synthetic, needed=needed)
@@ -198,6 +198,13 @@ def _run_random_agents(bench: Bench, findings: Findings, arguments: argparse.Nam
         findings.add_objectives(bench.run_objectives(_agents(plain_agent, PLAIN_SEEDS, arguments)), arguments)
 
 
+def _run_sudden_loads(findings: Findings, arguments: argparse.Namespace) -> None:
+    if STEP in arguments.part:
+        findings.add_lines(step.judge(step.steps(range(arguments.seeds or SEEDS))))
+    if BURST in arguments.part:
+        findings.add_lines([burst.judge(name, range(arguments.seeds or SCENARIO_SEEDS)) for name in burst.AGENTS])
+
+
 def main() -> None:
     """Run the selected parts, and write the report if nothing was left out."""
     arguments, console, begun = _arguments(), Console(), monotonic()
@@ -223,8 +230,8 @@ def main() -> None:
                 findings.add_part(selected, results, tuned)
             if not complete and results.rows:
                 findings.show(f"{part.title}\n{table.markdown(results)}")
-    if STEP in arguments.part and not arguments.trace and only is None:
-        findings.add_lines(step.judge(step.steps(seeds)))
+    if not arguments.trace and only is None:
+        _run_sudden_loads(findings, arguments)
     if arguments.json:
         arguments.json.write_text(json.dumps([row.published() for row in findings.rows], indent=1) + "\n")
     if complete:

@@ -9,6 +9,7 @@ from agentscaler.api.gate import IDLE_SECONDS, Gate
 from agentscaler.api.quantity import parse_size, parse_tolerance, percent_to_ratio
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.model.policy import (
+    DEFAULT_QUEUE_SIZE,
     Behavior,
     BreakerPolicy,
     CachePolicy,
@@ -34,6 +35,7 @@ T = TypeVar("T")
 def to_policy(spec: AgentDeploymentSpec) -> Policy:
     """Return the policy that `decide` uses. The spec must have its defaults filled in."""
     settings = _set(spec.tuning)
+    queue_size = spec.gate.queue_size if spec.gate is not None else None
     return Policy(
         interval_seconds=_set(settings.interval_seconds),
         window_seconds=_set(_set(spec.signals).window_seconds),
@@ -48,6 +50,7 @@ def to_policy(spec: AgentDeploymentSpec) -> Policy:
         replaces_leaking_pods=bool(spec.replace_leaking_pods),
         paused_scale_in=_set(spec.paused_scale_in),
         paused_scale_out=_set(spec.paused_scale_out),
+        has_short_queue=queue_size is not None and queue_size < DEFAULT_QUEUE_SIZE,
     )
 
 

@@ -12,7 +12,7 @@ import pytest
 from agentscaler.simulate.engine.model import Routing
 from agentscaler.simulate.score import Row
 from benchmarks.control import __main__ as control
-from benchmarks.control import contest_report, exercises, mechanisms
+from benchmarks.control import burst, contest_report, exercises, mechanisms
 from benchmarks.control.ablations import Ablation
 from benchmarks.control.cells import PRODUCT, case_of
 from benchmarks.control.contest import Arm, Contest, Figures, contest, group
@@ -129,6 +129,13 @@ def test_every_arm_scales_a_new_service_out() -> None:
     found = contest(small(), range(1))
     assert [arm for arm in Arm if found.figures(arm).pods > 1] == list(Arm)
     assert found.figures(Arm.HPA).failed_percent == found.figures(Arm.TOLD).failed_percent == 0
+
+
+@pytest.mark.full
+def test_a_first_burst_that_stays_in_the_queue_helps_a_pool_and_spares_an_asynchronous_agent() -> None:
+    ours, without, _ = burst.figures(burst.AGENTS["pool of 4"], range(5))
+    assert ours.p95_seconds < 0.9 * without.p95_seconds
+    assert burst.judge("asynchronous", range(5)).met
 
 
 def test_the_decisions_of_one_agent_have_a_line_for_each_pass() -> None:

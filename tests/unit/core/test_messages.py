@@ -62,7 +62,7 @@ def test_first_summary_names_unset_values_and_its_cause_once() -> None:
     ("running", "queued", "start", "end"),
     [
         (1.0, 1.0, "1 running and 1 queued run ", " need 1 replica with 4 workers"),
-        (8.0, 30.0, "8 running and 30 queued runs ", " replicas with 4 workers each"),
+        (8.0, 30.0, "8 running and 30 queued runs ", " replicas with 4 concurrent runs each"),
     ],
 )
 def test_need_agrees_with_its_numbers(running: float, queued: float, start: str, end: str) -> None:
@@ -85,7 +85,7 @@ def test_settings_omit_values_that_are_not_set() -> None:
 
 @pytest.mark.parametrize(
     ("maximum", "clause"),
-    [(16, "nothing was found that limits a pod below the maximum of 16 workers"), (500, "a pod has room for ")],
+    [(16, "memory does not limit a pod below the maximum of 16 workers"), (500, "a pod has room for ")],
 )
 def test_worker_maximum_is_not_presented_as_a_measurement(maximum: int, clause: str) -> None:
     policy = replace(POLICY, workers=WorkerPolicy(min=2, max=maximum, initial=4))

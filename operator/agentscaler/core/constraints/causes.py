@@ -67,6 +67,10 @@ class Cause(Enum):
         "runs time out and no pod can be added, so the operator tests whether a lower concurrency completes more runs",
     )
     LIMIT_ENDED = Reason.CAPACITY_TRIAL, "the limit on total concurrency has ended, so the earlier workers return"
+    NEW_PODS = (
+        Reason.BURST,
+        "until new pods are ready, a pod admits {max} run(s), and further runs wait in the shared queue",
+    )
     CEILING = Reason.CONCURRENCY_CEILING, "above {ceiling} concurrent run(s), a pod adds latency but no throughput"
     RUNNING_RUNS = Reason.DRAINING, "removing a busy pod {risk} (terminationGracePeriodSeconds is {grace:.0f})"
     RUNNING_JOBS = (

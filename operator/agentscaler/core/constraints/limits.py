@@ -1,18 +1,20 @@
 """Constraints on a decision.
 
-A guard inspects the context, independently of other guards, and yields lower or upper bounds with their cause. To add
-a constraint, add a member to `Cause`, write a guard, and list the guard in `GUARDS`.
+A guard inspects the context, and yields lower or upper bounds with their cause. To add a constraint,
+add a member to `Cause`, write a guard, and list the guard in `GUARDS`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
+from math import ceil
 from typing import NamedTuple
 
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import window
 from agentscaler.core.estimators import background, bottleneck, crowding, experiment, provider, queue, sleep
+from agentscaler.core.estimators.admission import burst_workers
 from agentscaler.core.estimators.capacity import lowest_ceiling, most_workers, worker_cap
 from agentscaler.core.estimators.drain import (
     cut_runs,
@@ -89,6 +91,16 @@ def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     shared = bottleneck.is_shared(ctx)
     if (replicas := bottleneck.replica_cap(ctx)) is not None:
         yield Limit(Cause.SHARED_BOTTLENECK if shared else Cause.TRIAL, max=replicas, reported=shared)
+
+
+def new_pods(ctx: DecisionContext) -> Iterator[Limit]:
+    """Leave a burst in the shared queue, if the other guards allow enough pods to take it."""
+    if ctx.work is None or (workers := burst_workers(ctx)) is None:
+        return
+    others = (limit for guard in GUARDS if guard is not new_pods for limit in guard(ctx))
+    replicas = min(each.max for each in others if each.knob is SettingName.REPLICAS and each.max is not None)
+    if replicas > ctx.serving_pods:
+        yield Limit(Cause.NEW_PODS, max=max(workers, ceil(ctx.work.load / replicas)), knob=SettingName.WORKERS)
 
 
 def useless_workers(ctx: DecisionContext) -> Iterator[Limit]:
@@ -310,6 +322,7 @@ _SIZES = (SettingName.REPLICAS, SettingName.WORKERS, SettingName.CACHE)
 GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     failures,
     useless_pods,
+    new_pods,
     useless_workers,
     saturation,
     running_runs,

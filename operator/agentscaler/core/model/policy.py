@@ -15,6 +15,9 @@ USUAL_WORKERS, LIVE_WORKERS = 64, 250
 """The default maximum of workers, and the same for workers that change without a restart. The difference is a reserve,
 which keeps the default from failing runs while pods have room."""
 
+DEFAULT_QUEUE_SIZE = 100
+"""The runs that can always wait in one gate, unless the user sets a size."""
+
 
 class Mode(StrEnum):
     """What the operator may do with one setting."""
@@ -261,6 +264,8 @@ class Policy:
     """Whether the pods must export a count of completed runs in addition to the runs in flight."""
     unconfirmed: tuple[SettingName, ...] = ()
     """Settings that the workload may not have. They get their first value once a pod exports a metric about them."""
+    has_short_queue: bool = False
+    """Whether the user has made the gate's queue shorter than its default."""
 
     @property
     def modes(self) -> dict[SettingName, Mode]:

@@ -39,6 +39,8 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     most = policy.max if is_stuck and _has_room(ctx) else most_workers(ctx)
     why = _explain_growth(fits, policy.min, most)
     fits = min(max(fits, policy.min), most)
+    if (planned := ceiling(ctx)) and planned < fits:
+        why = f"a pod may admit more than the {counted(planned, 'concurrent run')} that it is sized for"
     min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
     # Runs may have grown, which is not confirmed yet.
     unsure = ctx.state.grown is not None and not ctx.state.grown.value
@@ -63,7 +65,7 @@ def _has_room(ctx: DecisionContext) -> bool:
 def _explain_growth(fits: int, least: int, most: int) -> str:
     """Name the value that workers are raised to. A bound from the spec is not presented as a measurement."""
     if fits >= most:
-        return f"nothing was found that limits a pod below the maximum of {counted(most, 'worker')}"
+        return f"memory does not limit a pod below the maximum of {counted(most, 'worker')}"
     if fits < least:
         return f"the minimum is {counted(least, 'worker')}"
     return f"a pod has room for {counted(fits, 'concurrent run')}"
