@@ -26,7 +26,7 @@ class Pod(Pace):
 
 
 def test_trials_become_rarer_and_one_long_run_clears_the_pod():
-    pod, usual = Pod(0.2, 0.2, 6), Pod(600).usual("/chat")
+    pod, usual = Pod(600, 600, 0.2, 0.2, 6), Pod(600).usual("/chat")
     assert pod.takes(usual) == 4
     pod.started("/chat")
     assert pod.takes(usual) == 90
@@ -43,7 +43,7 @@ def test_a_new_pod_takes_its_open_runs_for_long():
     [
         (Pod(10), Pod(0.1, 0.1)),
         (Pod(10), Pod(0.1, 0.1, 0.1, route="/login")),
-        (Pod(10), Pod(9, *[0.1] * 9)),
+        (Pod(10), Pod(0.1, 9, 0.1, 0.1)),
         (Pod(10, 0.1, 0.1), Pod(0.1, 0.1, 0.1)),
         (Pod(0.5), Pod(0.01, 0.01, 0.01)),
         (Pod(), Pod(0.1, 0.1, 0.1)),

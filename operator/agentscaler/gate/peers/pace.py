@@ -1,6 +1,6 @@
 """Finds a broken agent whose responses look like successes, by how soon it ends its runs. No I/O.
 
-Each offer says how long runs of its route take in the sender's pod. A pod that has ended all its recent runs of that
+Each offer says how long runs of its route take in the sender's pod. A pod that has ended its last few runs of that
 route far sooner declines. It still takes a rare trial, and one run of the usual length clears it.
 """
 
@@ -70,7 +70,7 @@ class Pace:
             return True
         if usual_seconds < QUICK_SECONDS or len(runs.seconds) < MAX_FAILURES:
             return True
-        longest = max(*runs.seconds, now - next(iter(runs.starts), now))
+        longest = max(*list(runs.seconds)[-MAX_FAILURES:], now - next(iter(runs.starts), now))
         if longest >= min(_EARLY_SHARE * usual_seconds, _MAX_EARLY_SECONDS):
             runs.pause_seconds = 0.0
             return True
