@@ -78,7 +78,8 @@ def test_slow_startup_is_learned_over_many_decisions() -> None:
 
 def test_pending_pods_are_removed_regardless_of_the_grace_period() -> None:
     def seconds_until_none_is_pending(grace: float) -> float:
-        spec = {"tuning": {"replicas": {"max": 20}, "workers": {"max": 8}}}
+        # The minimum gives both services the same pods before the burst.
+        spec = {"tuning": {"replicas": {"min": 3, "max": 20}, "workers": {"max": 8}}}
         agent = Agent(seconds=120, grace=grace, timeout=300)
         service = Service(agent, spec, rate=lambda at: 7 if 300 <= at < 360 else 0.1, pods=3, step=3, node_capacity=4)
         service.route = least_loaded  # random routing would need the Pending pods as headroom

@@ -130,11 +130,9 @@ def _start(ctx: DecisionContext, state: Experiment) -> Experiment:
 
 def _add(ctx: DecisionContext, state: Experiment, lasting: tuple[Measurement, ...]) -> Experiment:
     """Start a step with more pods, if there is room for one and it could be taken back."""
-    rate, had = misses.run_rate(ctx), lasting[0].pods_per_rate
-    wanted = min(
-        max((SMALL_STEP if _is_near(ctx, state, lasting[0]) else STEP) * had * rate, had * rate + 1.0),
-        _most_useful(ctx),
-    )
+    rate, step = misses.run_rate(ctx), SMALL_STEP if _is_near(ctx, state, lasting[0]) else STEP
+    had = min(lasting[0].pods_per_rate * rate, ctx.current.replicas)  # pods added since then count toward the step
+    wanted = min(max(step * had, had + 1.0), _most_useful(ctx))
     if min(round(wanted), ctx.policy.replicas.max) <= ctx.current.replicas or ctx.policy.state_in_memory:
         return state
     attempt = Attempt(ctx.now, True, state.pods_per_rate, lasting, ctx.amount(SignalName.SERVICE_TIME))

@@ -100,7 +100,7 @@ def _progress(ctx: DecisionContext) -> str:
 
 
 def _response_to_memory(ctx: DecisionContext) -> str:
-    needed = crowding.memory_replicas(ctx) if ctx.work else crowding.replicas_after_kills(ctx)
+    needed = max(crowding.memory_replicas(ctx) if ctx.work else 0, crowding.replicas_after_kills(ctx))
     if 2 * needed > ctx.current.replicas:
         return _obstacle(ctx) or "The operator sizes the replicas for the memory that runs use."
     if not ctx.limits_runs or is_memory_fixed(ctx):

@@ -117,10 +117,11 @@ class DecisionContext:
 
     @property
     def has_worker_limit(self) -> bool:
-        """Whether pods limit their runs. A pod that reports no limit may ignore the setting."""
+        """Whether pods report a limit on their runs, or the operator sets one."""
         signal = self.observation.signal(SignalName.WORKER_LIMIT)
         is_unread = signal.health is not Health.EMPTY and self.state.capacity.counted is not False
-        return signal.value is not None or is_unread or self.target.restart_delivery
+        is_set = self.policy.workers.mode is Mode.AUTO and self.live.workers is not None
+        return signal.value is not None or is_unread or is_set
 
     @property
     def limits_runs(self) -> bool:
