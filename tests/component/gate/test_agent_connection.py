@@ -51,9 +51,12 @@ async def test_only_a_trusted_proxy_names_the_client_also_through_a_peer(stage: 
     for pod in pods:
         if pod is not pods[0]:
             await pods[0].occupy()
-        await pods[0].request("/who", headers={"X-Forwarded-For": CLIENT, "X-Forwarded-Proto": "https"})
+        await pods[0].request(
+            "/who", headers={"X-Forwarded-For": CLIENT, "X-Forwarded-Proto": "https", "X-Forwarded-Host": "a"}
+        )
         headers = pod.agent.seen[-1].headers
         assert (headers["X-Forwarded-For"], headers["X-Forwarded-Proto"]) == seen
+        assert ("X-Forwarded-Host" in headers) == ("https" in seen)
 
 
 async def test_each_request_has_its_own_connection_which_leaves_no_port_in_use(stage: Stage) -> None:

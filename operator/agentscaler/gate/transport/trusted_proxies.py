@@ -8,7 +8,7 @@ from typing import Final
 
 from multidict import CIMultiDict
 
-_OTHER_CLAIMS: Final = ("Forwarded", "X-Forwarded-Protocol", "X-Forwarded-Ssl")
+_OTHER_CLAIMS: Final = ("Forwarded", *(f"X-Forwarded-{each}" for each in ("Host", "Port", "Prefix", "Protocol", "Ssl")))
 
 
 class TrustedProxies:
