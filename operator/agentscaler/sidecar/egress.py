@@ -37,7 +37,7 @@ PROVIDERS: Final[Mapping[str, Provider]] = {
     "anthropic": Provider(("ANTHROPIC_BASE_URL",), "https://api.anthropic.com"),
     "google": Provider(("GOOGLE_GEMINI_BASE_URL",), "https://generativelanguage.googleapis.com"),
 }
-_AZURE: Final = re.compile(r"AZURE_OPENAI_\w+|OPENAI_API_VERSION")
+_AZURE: Final = re.compile(r"AZURE_OPENAI_\w+|AZURE_API_BASE|OPENAI_API_VERSION")
 """Variables that show an Azure client. Such clients call a URL in OpenAI's variables, or refuse to start beside one."""
 _FOR_AZURE: Final = "For Azure OpenAI, set AZURE_OPENAI_ENDPOINT instead, and list that name in spec.gate.providers."
 _LOCALHOST: Final = "127.0.0.1,localhost"

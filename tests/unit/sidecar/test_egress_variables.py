@@ -65,7 +65,9 @@ def test_custom_provider_is_selected_by_variable_name() -> None:
         routed(["AZURE_OPENAI_ENDPOINT"])
 
 
-@pytest.mark.parametrize("name", ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "OPENAI_API_VERSION"])
+@pytest.mark.parametrize(
+    "name", ["AZURE_OPENAI_ENDPOINT", "AZURE_OPENAI_API_KEY", "AZURE_API_BASE", "OPENAI_API_VERSION"]
+)
 def test_an_azure_client_gets_no_new_variable_of_openai(name: str) -> None:
     azure = {"name": name, **SECRET}
     assert routed(["openai", "anthropic"], azure)[0].keys() == {name, "ANTHROPIC_BASE_URL"}
