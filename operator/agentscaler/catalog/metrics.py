@@ -127,6 +127,8 @@ class Metrics:
     cpu: tuple[Metric, ...] = ()
     successful_requests: Metric | None = None
     """The fallback if failed runs are not counted: every run that did not succeed has failed."""
+    status_labels: tuple[str, ...] = ()
+    """The labels that `requests` must have for a missing series of `failed_requests` to mean no failures."""
     success_ratio: Metric | None = None
     """A gauge of the share of successful runs, the fallback if there are no counters."""
     mean_duration: Metric | None = None

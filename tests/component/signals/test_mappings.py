@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from copy import deepcopy
 from typing import Any
 
 import pytest
@@ -126,6 +127,17 @@ async def test_unmapped_errors_are_unknown(services: Prometheus) -> None:
     overrides = {name: each for name, each in SPECS["spring"]["signals"]["overrides"].items() if "failed" not in name}
     observed = await seen(services, "spring-failing", SPECS["spring"] | {"signals": {"overrides": overrides}})
     assert observed.signal(SignalName.ERROR_RATIO).health is Health.EMPTY
+
+
+@pytest.mark.parametrize(("matchers", "errors"), [({"code": "~5.."}, None), ({"error_type": "~.+"}, 0.0)])
+async def test_errors_are_unknown_if_no_request_has_the_status_label(
+    services: Prometheus, matchers: dict[str, str], errors: float | None
+) -> None:
+    spec = deepcopy(SPECS["spring"])
+    spec["signals"]["overrides"]["failedRequests"]["matchers"] = {"method": "POST", **matchers}
+    signal = (await seen(services, "spring-healthy", spec)).signal(SignalName.ERROR_RATIO)
+    assert (signal.value, signal.health) == (errors, Health.EMPTY if errors is None else Health.FRESH)
+    assert ("with the label code;" in signal.detail) is (errors is None)
 
 
 async def test_an_error_rate_of_zero_is_stale_when_the_requests_are(services: Prometheus) -> None:

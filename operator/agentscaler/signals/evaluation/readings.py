@@ -149,7 +149,7 @@ def readings_of(
                 draft,
                 row=str(draft.row),  # Plain strings are faster dictionary keys than enum members.
                 note=_note(plan.dialect, draft, request.window_seconds),
-                absent=_absent(plan, draft, known=known),
+                absent=_absent(plan, own, draft, known=known),
                 error=error,
                 partial=partial,
                 elsewhere=shared and draft.signal in QUEUE_SIGNALS and draft.scope == 0,
@@ -159,8 +159,10 @@ def readings_of(
     return tuple(result)
 
 
-def _absent(plan: Plan, draft: Reading, *, known: bool) -> str:
+def _absent(plan: Plan, own: Own | None, draft: Reading, *, known: bool) -> str:
     """Return the detail of a signal that has no row."""
+    if draft.signal is S.ERROR_RATIO and own and (labels := own.metrics.status_labels):
+        return f"{_NO_SERIES} with the label {' and '.join(labels)}; check spec.signals.overrides.failedRequests"
     if draft.scope == 0 and (why := plan.preset.unavailable.get(draft.signal)):
         return f"{_NO_SERIES}: {why}"
     return _NO_SERIES if known or not draft.sources else _NOT_EXPORTED

@@ -275,6 +275,11 @@ def with_overrides(preset: Metrics, overrides: Overrides, dialect: Dialect) -> M
     if "requests" in changes:
         for name in ("failed_requests", "successful_requests", "success_ratio"):
             changes.setdefault(name, None)
+        ended, failed = changes["requests"], changes["failed_requests"]
+        if failed and failed.name == ended.name:
+            # A misspelled label selects nothing either. But a label that is only tested for presence can be absent.
+            own = (each for each in failed.matchers if each not in ended.matchers)
+            changes["status_labels"] = tuple(label for label, value in own if value not in {"", "~.+", "~.*"})
     return _along(preset, changes)
 
 

@@ -176,7 +176,9 @@ def errors(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
         fields = {"requests", "failed_requests"}
         ended = _total(d, m.requests, window) if m.requests else ""
         if m.requests and m.failed_requests:
-            share = f"clamp_max(({_total(d, m.failed_requests, window)} or 0 * {ended}) / ({ended} > 0), 1)"
+            matchers = (*m.requests.matchers, *((label, "~.+") for label in m.status_labels))
+            labeled = _total(d, replace(m.requests, matchers=matchers), window)
+            share = f"clamp_max(({_total(d, m.failed_requests, window)} or 0 * {labeled}) / ({ended} > 0), 1)"
         elif m.requests and m.successful_requests:
             succeeded = _total(d, m.successful_requests, window)
             share = f"clamp_min(1 - ({succeeded} or 0 * {ended}) / ({ended} > 0), 0)"
