@@ -149,3 +149,9 @@ def test_pods_that_keep_being_killed_by_their_load_get_help():
     service = Ungated(Agent(seconds=10, per_run=80), 3, gauge=False, pods=1).run(1200)
     assert service.figures(0, 60).failed_percent > 50
     assert service.figures(600).failed_percent < 2
+
+
+def test_a_memory_target_far_below_the_limit_adds_pods():
+    service = Ungated(Agent(seconds=10, per_run=80, limit=4096), 3, pods=6)
+    service.policy = replace(service.policy, objectives=replace(service.policy.objectives, memory_ratio=0.2))
+    assert service.run(1200).last.settings.replicas >= 10
