@@ -155,3 +155,10 @@ def test_a_memory_target_far_below_the_limit_adds_pods():
     service = Ungated(Agent(seconds=10, per_run=80, limit=4096), 3, pods=6)
     service.policy = replace(service.policy, objectives=replace(service.policy.objectives, memory_ratio=0.2))
     assert service.run(1200).last.settings.replicas >= 10
+
+
+def test_an_incident_on_top_of_usual_errors_costs_one_step():
+    service = Ungated(Agent(seconds=10, error_ratio=0.06), 3, gauge=False, pods=6).run(1200)
+    before, service.agent.error_ratio = service.last.settings.replicas, 0.4
+    service.run(360).agent.error_ratio = 0.06
+    assert before < service.run(900).figures(1200).max_pods < 2 * before

@@ -162,7 +162,8 @@ def _await_pods(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Ex
 
 def _judge_more(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Experiment:
     lasting = tuple(each for each in _lasting(ctx) if _of(attempt.before, each.objective))
-    if any(_has_shrunk(ctx, attempt, each) for each in lasting) and (more := _add(ctx, state, lasting)) is not state:
+    goes_on = any(_has_shrunk(ctx, attempt, each) and not _is_familiar(state, each) for each in lasting)
+    if goes_on and (more := _add(ctx, state, lasting)) is not state:
         return more
     latest = [_of(lasting, each.objective) or each for each in state.measured]
     helps = any(_has_shrunk(ctx, attempt, each) for each in latest)
@@ -198,7 +199,7 @@ def _lasting(ctx: DecisionContext) -> tuple[Measurement, ...]:
         miss.measured
         for name in OBJECTIVES
         if (miss := misses.find(ctx, name))
-        and miss.seen_at == ctx.now >= miss.rose_at + LASTING_WINDOWS * ctx.policy.window_seconds
+        and miss.seen_at == ctx.now >= miss.changed_at + LASTING_WINDOWS * ctx.policy.window_seconds
         and misses.is_above(miss.measured, misses.targets(ctx)[name])
         and not (name is Objective.LATENCY and latency.is_out_of_reach(ctx))
     )
@@ -212,6 +213,12 @@ def _has_shrunk(ctx: DecisionContext, attempt: Attempt, now: Measurement) -> boo
     is_faster = 0 < SMALL_STEP * ctx.amount(SignalName.SERVICE_TIME) < attempt.run_seconds
     is_met = now.value <= misses.targets(ctx)[now.objective]
     return is_met or _is_worse(before, now) or (now.objective is Objective.LATENCY and is_faster)
+
+
+def _is_familiar(state: Experiment, miss: Measurement) -> bool:
+    """Return whether a miss is as large as one that was tested before, as after the end of an incident."""
+    was = _of(state.tested, miss.objective)
+    return was is not None and not _is_worse(miss, was) and not _is_worse(was, miss)
 
 
 def _is_near(ctx: DecisionContext, state: Experiment, miss: Measurement) -> bool:

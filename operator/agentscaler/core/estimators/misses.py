@@ -128,11 +128,12 @@ def _watch(ctx: DecisionContext, objective: Objective, target: float) -> Miss | 
     miss = replace(miss, seen_at=ctx.now) if is_high else miss
     if objective is Objective.MEMORY:  # there is no mean of peaks to judge, so the miss has to recur
         return replace(miss, is_clear=was_killed(ctx) or miss.seen_at - miss.since >= ctx.policy.window_seconds / 2)
-    if ctx.now - miss.rose_at >= RISE_WINDOWS * ctx.policy.window_seconds and exceeds(window, miss.measured):
-        miss = replace(miss, rose_at=ctx.now)
-    # In the first window after a rise, the signal is still mixed with the runs before it.
-    is_new = ctx.now - miss.rose_at <= ctx.policy.window_seconds
-    mean = window if is_new or exceeds(miss.measured, window) else merged(ctx, miss.measured, window)
+    may_rise = ctx.now - miss.changed_at >= RISE_WINDOWS * ctx.policy.window_seconds
+    if exceeds(miss.measured, window) or (may_rise and exceeds(window, miss.measured)):
+        miss = replace(miss, changed_at=ctx.now)
+    # In the first window after a change, the signal is still mixed with the runs before it.
+    is_new = ctx.now - miss.changed_at <= ctx.policy.window_seconds
+    mean = window if is_new else merged(ctx, miss.measured, window)
     if mean.value <= target:
         return None
     return replace(miss, measured=mean, is_clear=miss.is_clear or is_above(mean, target))

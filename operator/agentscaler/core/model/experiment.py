@@ -34,8 +34,8 @@ class Miss:
     since: float
     seen_at: float
     """When the signal was last above the objective."""
-    rose_at: float
-    """When the miss began, or last became clearly worse."""
+    changed_at: float
+    """When the miss began, or last became clearly worse or better."""
     replicas: int
     """The replicas at the start."""
     is_clear: bool = False
