@@ -35,6 +35,7 @@ jobs:
           - target: e2e-capacity
           - target: e2e-leak
           - target: e2e-fair
+          - target: e2e-objectives
           - target: e2e-drain
           - target: e2e-day-two
     steps:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
 FAILED = pytest.StashKey[bool]()
-pytest.register_assert_rewrite("e2e.scenarios.gated")  # for detailed assertion failures
+pytest.register_assert_rewrite("e2e.scenarios.gated", "e2e.scenarios.objectives")  # for detailed assertion failures
 
 
 @pytest.fixture(scope="session")
