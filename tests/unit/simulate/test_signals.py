@@ -28,6 +28,7 @@ NOT_SIMULATED = {
     SignalName.APPLIED_GENERATION: "it only shows that a queue worker has settings",
     SignalName.IDLE_TIME: "the simulated service never sleeps",
     SignalName.BYPASSING: "it only keeps a service from sleeping",
+    SignalName.EXTRA_RUN_RATE: "simulated runs are not nested",
     SignalName.SPARE_WORKERS: "simulated runs have no clients",
 }
 

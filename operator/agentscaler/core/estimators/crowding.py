@@ -47,7 +47,7 @@ def memory_replicas(ctx: DecisionContext) -> int:
     if (most := ctx.value(SignalName.WORKER_LIMIT)) and base + most * run <= budget:
         return 0
     each = _mean_runs((limit - base) / run, KILL_SIGMAS)
-    if budget - base >= RUN_SHARE * min(limit - base, budget):  # otherwise the objective is spent regardless of the load
+    if budget - base >= RUN_SHARE * min(limit - base, budget):  # otherwise an idle pod uses up the objective
         each = min(each, _mean_runs((budget - base) / run, OBJECTIVE_SIGMAS))
     each = max(each, MIN_RUNS, MIN_SHARE * moments.x / moments.n)
     load = misses.run_rate(ctx) * ctx.amount(SignalName.SERVICE_TIME)
