@@ -62,7 +62,7 @@ class Service:
         variables = {"RUN_SECONDS": self.pace.run_seconds} | variables
         example = (ROOT / "examples/fastapi-instrumentator.yaml").read_text()
         agd, service = yaml.safe_load_all(example.replace("name: support", f"name: {self.name}"))
-        own = {"objectives": objectives, "tuning": {"replicas": {"min": pods, "max": 8 * self.pace.pods}}}
+        own = {"objectives": objectives, "tuning": {"replicas": {"min": pods, "max": 10 * self.pace.pods}}}
         agd["spec"] = operator.merged(operator.merged(agd["spec"], self.pace.spec), own)
         (container,) = agd["spec"]["template"]["spec"]["containers"]
         container["env"] = [{"name": name, "value": str(value)} for name, value in variables.items()]
@@ -113,7 +113,7 @@ class Service:
 
         self.wait(f"a miss of {objective}", lambda: objective in self.missed)
         self.wait(f"{objective} met through {reason}", is_cured, MEET_SECONDS - self.age_seconds)
-        assert self.replicas < 8 * self.pace.pods, "fewer pods than the maximum suffice"
+        assert self.replicas < 10 * self.pace.pods, "fewer pods than the maximum suffice"
         assert restarts(self.cluster, self.namespace, self.name) == 0
 
     def recent_runs(self) -> dict[str, Any]:

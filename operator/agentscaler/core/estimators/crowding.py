@@ -24,6 +24,7 @@ from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
+from agentscaler.core.model.state import Moments
 
 OBJECTIVE_SIGMAS, KILL_SIGMAS = 3.75, 5.5
 """A pod stays below the objective with the first number of standard deviations above its mean runs, and below its
@@ -31,8 +32,8 @@ memory limit with the second."""
 FOLLOWS_SIGMAS = 3.0
 """Memory follows the runs if the slope is this many standard errors above zero. Half suffice above the objective."""
 MIN_RUNS, MIN_SHARE = 0.5, 0.5
-"""Pods are not sized for fewer runs than the first number, or than this share of their mean runs in the samples. Added
-pods therefore test the model before it can add more."""
+"""Pods are not sized for fewer runs than the first number, or than this share of the lower samples. Added pods
+therefore test the model before it can add more."""
 
 
 def memory_replicas(ctx: DecisionContext) -> int:
@@ -49,7 +50,7 @@ def memory_replicas(ctx: DecisionContext) -> int:
     each = _mean_runs((limit - base) / run, KILL_SIGMAS)
     if budget - base >= RUN_SHARE * min(limit - base, budget):  # otherwise an idle pod uses up the objective
         each = min(each, _mean_runs((budget - base) / run, OBJECTIVE_SIGMAS))
-    each = max(each, MIN_RUNS, MIN_SHARE * moments.x / moments.n)
+    each = max(each, MIN_RUNS, MIN_SHARE * _few_runs(moments))
     load = misses.run_rate(ctx) * ctx.amount(SignalName.SERVICE_TIME)
     running = fmean(work.running for work in ctx.state.work)
     noise = NOISE_SIGMAS * sqrt(max(running, 0.0) / len(ctx.state.work))
@@ -93,6 +94,12 @@ def _run_bytes(ctx: DecisionContext) -> tuple[float, bool]:
         return moved, False  # a heap that changes slowly
     sigmas = FOLLOWS_SIGMAS / 2 if misses.find(ctx, Objective.MEMORY) else FOLLOWS_SIGMAS
     return run, slope > sigmas * error or misses.was_killed(ctx)
+
+
+def _few_runs(sums: Moments) -> float:
+    """Return the runs per pod that are one standard deviation below the mean of the samples."""
+    mean = sums.x / sums.n
+    return mean - sqrt(max(sums.xx / sums.n - mean * mean, 0.0))
 
 
 def _mean_runs(most: float, sigmas: float) -> float:
