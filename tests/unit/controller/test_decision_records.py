@@ -133,7 +133,7 @@ def test_many_records_displace_only_those_of_their_own_namespace() -> None:
 
 
 def test_large_records_displace_only_those_of_their_own_namespace() -> None:
-    records, spec = Records(max_bytes=100_000), {"gate": {"image": random.Random(0).randbytes(20_000).hex()}}
+    records, spec = Records(max_bytes=110_000), {"gate": {"image": random.Random(0).randbytes(20_000).hex()}}
     for number in range(5):
         records.add(moved(number))
     for number in range(10):
