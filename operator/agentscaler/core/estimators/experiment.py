@@ -9,8 +9,8 @@ The second rule finds pods that were credited with a provider's recovery. Each d
 settled service is rarely disturbed. The result is in pods per run per second, because the runs in flight include the
 waiting that the pods remove.
 
-A backlog is left to `bottleneck`. While a queue drains, latency and errors rise even with enough pods, so only the
-throughput can judge those pods, and it can do so sooner.
+A backlog is left to `bottleneck`, which judges pods by their throughput. It also withholds pods that the load asks for,
+and limits the concurrency. This experiment only adds pods, so with it alone a slow database would attract many.
 """
 
 from __future__ import annotations
