@@ -47,12 +47,16 @@ spec:
           readinessProbe:
             tcpSocket: {port: 6379}
             periodSeconds: 2
+          resources:
+            requests: {cpu: 25m, memory: 64Mi}
         - name: exporter
           image: oliver006/redis_exporter:v1.99.0
           # The queue, the lists of its priorities, and the running tasks.
           command: [/redis_exporter, "--check-single-keys=celery,celery%06%163,celery%06%166,celery%06%169,unacked"]
           ports:
             - {name: http, containerPort: 9121}
+          resources:                 # without a request, scrapes time out on a busy node
+            requests: {cpu: 25m, memory: 32Mi}
 ---
 apiVersion: v1
 kind: Service
