@@ -58,27 +58,28 @@ class Way:
         return 0.0 if self.process is None else psutil.Process(self.process.pid).memory_info().rss / 2**20
 
 
-def measure(way: Way, rounds: int, seconds: float) -> None:
-    """Measure latency and CPU over several rounds."""
-    row, latencies, cpu = way.row, [], []
-    for _ in range(rounds):
+def measure(ways: Sequence[Way], rounds: int, seconds: float) -> None:
+    """Measure latency and CPU. The paths take turns, because the machine's speed drifts by more than they differ."""
+
+    def once(way: Way) -> tuple[float, float, float]:
         before = way.cpu_seconds
-        latencies.append(sorted(asyncio.run(client.at_rate(way.port, RATE, seconds))))
-        cpu.append((way.cpu_seconds - before) / len(latencies[-1]))
-    row.p50_ms = 1000 * median(each[len(each) // 2] for each in latencies)
-    row.p99_ms = 1000 * median(each[int(0.99 * len(each))] for each in latencies)
-    row.cpu_ms_a_run = 1000 * median(cpu)
+        took = sorted(asyncio.run(client.at_rate(way.port, RATE, seconds)))
+        return took[len(took) // 2], took[int(0.99 * len(took))], (way.cpu_seconds - before) / len(took)
+
+    results = [[once(way) for way in ways] for _ in range(rounds)]
+    for way, own in zip(ways, zip(*results, strict=True), strict=True):
+        way.row.p50_ms, way.row.p99_ms, way.row.cpu_ms_a_run = (1000 * median(each) for each in zip(*own, strict=True))
 
 
 def saturate(ways: Sequence[Way], rounds: int, seconds: float) -> None:
-    """Measure the throughput. The paths take turns, because the machine's speed drifts by more than they differ."""
+    """Measure the throughput, in turns."""
     results = [[asyncio.run(client.at_most(way.port, seconds)) for way in ways] for _ in range(rounds)]
     for way, rates in zip(ways, zip(*results, strict=True), strict=True):
         way.row.most_runs_a_second = median(rates)
 
 
 def follow(ways: Sequence[Way], rounds: int, seconds: float) -> None:
-    """Measure the delay of a run's tokens. The paths take turns here too."""
+    """Measure the delay of a run's tokens, in turns."""
     results = [[median(asyncio.run(client.streams(way.port, STREAMS, seconds))) for way in ways] for _ in range(rounds)]
     for way, delays in zip(ways, zip(*results, strict=True), strict=True):
         way.row.token_late_ms = 1000 * median(delays)
@@ -133,8 +134,7 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
             gates[port].wait_for(partial(serves, f"http://127.0.0.1:{admin}/readyz"), 30, "the gate")
         for way in ways:
             way.row.start_cpu_seconds, way.row.rest_mebibytes = way.cpu_seconds, way.mebibytes
-        for way in ways:
-            measure(way, rounds, seconds)
+        measure(ways, rounds, seconds)
         saturate(ways, rounds, seconds)
         follow(ways, rounds, seconds)
     return [way.row for way in ways]
