@@ -43,6 +43,7 @@ _PROBES: Final = ("startupProbe", "livenessProbe", "readinessProbe")
 HTTP2: Final = re.compile(r"(grpc|h2c|http2)(-(?!web$).*)?")
 """Port names that service meshes and Ingresses treat as HTTP/2. gRPC-Web works over HTTP/1.1."""
 _TLS: Final = re.compile(r"https(-.*)?")
+_POD_IPS: Final = "AGENTSCALER_POD_IPS"
 _DEFAULT_GRACE_SECONDS: Final = 30
 _WAIT_FOR_GATE: Final = f"""\
 import os, socket, sys, time
@@ -107,6 +108,7 @@ def add_gate(
         args = replace(args, agent=agent_url, listen=f":{listen_port}", drain_seconds=_drain_seconds(agent, gate))
         sidecar = _sidecar(pod, gate, image, settings, egress, args=args)
         sidecar["env"] = [*sidecar.get("env", ()), *identity(name), *_connection_variables(agent)]
+        _trust_gate(agent)
         _add_drain(pod, agent, sidecar, gate)
     agent["ports"] = [*(agent.get("ports") or ()), {"name": ADMIN_PORT_NAME, "containerPort": ADMIN_PORT}]
     _add_pull_secrets(pod, gate)
@@ -170,11 +172,21 @@ def _take_over_port(agent: Body, gate: Gate, port: int, listen_port: int) -> int
 
 def _connection_variables(agent: Body) -> list[Body]:
     """Return the variables that say how the gate connects to the agent. Those of the agent's container win."""
-    pod_ips = {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.podIPs"}}
-    variables = {
-        each["name"]: each for each in ({"name": AGENT_IPS_VARIABLE, "valueFrom": pod_ips}, *(agent.get("env") or ()))
-    }
+    variables = {each["name"]: each for each in (_pod_ips(AGENT_IPS_VARIABLE), *(agent.get("env") or ()))}
     return [deepcopy(variables[name]) for name in (AGENT_IPS_VARIABLE, PROXIES_VARIABLE) if name in variables]
+
+
+def _trust_gate(agent: Body) -> None:
+    """Add the pod's addresses to the proxies that the agent trusts, in place. The gate enforces the original list."""
+    env = agent.get("env") or []
+    own: Body = next((each for each in env if each["name"] == PROXIES_VARIABLE), {})
+    if str(own.get("value") or "*").strip() != "*" and all(each["name"] != _POD_IPS for each in env):
+        extended = {**own, "value": f"{own['value']},$({_POD_IPS})"}
+        agent["env"] = [_pod_ips(_POD_IPS), *(extended if each is own else each for each in env)]
+
+
+def _pod_ips(variable: str) -> Body:
+    return {"name": variable, "valueFrom": {"fieldRef": {"apiVersion": "v1", "fieldPath": "status.podIPs"}}}
 
 
 def _add_drain(pod: Body, agent: Body, sidecar: Body, gate: Gate) -> None:

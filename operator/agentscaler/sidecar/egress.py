@@ -91,7 +91,9 @@ def route_through_gate(agent: Body, providers: Sequence[str], config_maps: Confi
         same = [variable for variable in known.variables if env.has(variable) and env.same(variable, own or "")]
         if each != "openai" or not env.shows_azure():
             same += [variable for variable in known.variables if not env.has(variable)]
-        addresses |= dict.fromkeys(same, f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}")
+        for variable in same:
+            slash = "/" if (env.literal(variable) or "").endswith("/") else ""  # the agent may append a path to it
+            addresses[variable] = f"http://127.0.0.1:{EGRESS_PORT}/{name}{path}{slash}"
     others = inherited(agent, config_maps, (*PROXIES, *LISTS, *_AUTHORITIES))
     seen = _Environment({"env": [*({"name": x.name, "value": x.value} for x in others.values()), *env.entries]})
     proxies = {name for name in env.names if name.upper() in PROXIES}

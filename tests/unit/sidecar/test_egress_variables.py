@@ -307,9 +307,9 @@ def test_second_variable_with_another_url_is_not_redirected() -> None:
     public = {"name": "OPENAI_BASE_URL", "value": "https://api.openai.com/v1"}
     env, _ = routed(["openai"], public, {"name": "OPENAI_API_BASE", "value": "http://private/v1"})
     assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": "http://private/v1"}
-    for same in ("https://api.openai.com/v1/", "$(OPENAI_BASE_URL)"):
+    for same, slash in (("https://api.openai.com/v1/", "/"), ("$(OPENAI_BASE_URL)", "")):
         env, _ = routed(["openai"], public, {"name": "OPENAI_API_BASE", "value": same})
-        assert set(env.values()) == {f"{HERE}/openai"}
+        assert env == {"OPENAI_BASE_URL": f"{HERE}/openai", "OPENAI_API_BASE": f"{HERE}/openai{slash}"}
 
 
 def test_only_unset_urls_are_assumed() -> None:
@@ -323,3 +323,9 @@ def test_ca_certificates_are_copied_to_the_gate(variable: str) -> None:
     mounts = [{"name": "company", "mountPath": "/etc/company/"}, {"name": "data", "mountPath": "/data"}]
     _, egress = routed(["openai"], authority, volumeMounts=mounts)
     assert (egress.env, egress.mounts) == ([authority, CHECK], mounts[:1])
+
+
+def test_an_endpoint_keeps_its_trailing_slash() -> None:
+    name = "AZURE_OPENAI_ENDPOINT"
+    env, _ = routed([name], {"name": name, "value": "https://models.example/"})
+    assert env[name] == f"{HERE}/azure_openai_endpoint/"

@@ -109,3 +109,13 @@ def test_the_gate_gets_the_pods_addresses_unless_the_agent_names_another(gate: d
     assert variable["valueFrom"]["fieldRef"]["fieldPath"] == "status.podIPs"
     own = [{"name": variable["name"], "value": "127.0.0.1"}, {"name": "FORWARDED_ALLOW_IPS", "value": "10.0.0.0/8"}]
     assert gated(pod(env=[*own, {"name": "KEY", "value": "k"}]), **gate)["initContainers"][0]["env"][2:] == own
+
+
+def test_an_agent_that_lists_its_proxies_trusts_the_gate_too() -> None:
+    def env(value: str) -> list[dict[str, Any]]:
+        return gated(pod(env=[{"name": "FORWARDED_ALLOW_IPS", "value": value}]))["containers"][0]["env"]
+
+    addresses, listed, *_ = env("10.8.0.0/24")
+    assert addresses["valueFrom"]["fieldRef"]["fieldPath"] == "status.podIPs"
+    assert listed["value"] == f"10.8.0.0/24,$({addresses['name']})"
+    assert env("*")[0]["value"] == "*", "uvicorn accepts the wildcard only as the whole value"
