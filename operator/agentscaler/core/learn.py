@@ -15,7 +15,7 @@ from agentscaler.core.estimators.fit import learn_kills
 from agentscaler.core.estimators.footprint import learn_footprint, watch_growth
 from agentscaler.core.estimators.leak import learn_leak, watch_climb
 from agentscaler.core.estimators.load import measure_work
-from agentscaler.core.estimators.misses import watch_misses
+from agentscaler.core.estimators.misses import watch_crashes, watch_misses
 from agentscaler.core.estimators.objectives import count_ended, count_late
 from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.routing import learn_routing
@@ -134,6 +134,7 @@ UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
     ("grown", watch_growth),
     ("routing", learn_routing),
     ("backlog", learn_backlog),
+    ("crashed_at", watch_crashes),
     ("misses", watch_misses),
     ("", learn_experiment),
     ("", note_needs),

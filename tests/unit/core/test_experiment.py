@@ -7,9 +7,11 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.core.model.policy import QuantileObjective
+from agentscaler.core.model.target import Pod, Target
 from agentscaler.stored import stored_memory
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.ungated import Ungated
@@ -162,3 +164,23 @@ def test_an_incident_on_top_of_usual_errors_costs_one_step():
     before, service.agent.error_ratio = service.last.settings.replicas, 0.4
     service.run(360).agent.error_ratio = 0.06
     assert before < service.run(900).figures(1200).max_pods < 2 * before
+
+
+def test_one_lucky_window_does_not_end_a_miss():
+    service = Ungated(Agent(seconds=10, error_ratio=0.1), 1, pods=3).run(900)
+    service.agent.error_ratio = 0.0
+    service.run(135).agent.error_ratio = 0.1
+    service.run(300).agent.error_ratio = 0.0
+    assert {objectives(each).status for at, each in service.decisions if at > 600} == {False}
+    assert objectives(service.run(300).last).status is True
+
+
+def test_a_service_whose_agent_crashes_is_not_steady_between_the_crashes():
+    service = Ungated(Agent(seconds=10), 1, pods=2).run(600)
+    now = service.state.decided_at + 1
+    target = Target(2, 1, pods=(Pod("pod-1", 0.0, restarted=True, was_ready=True, ended_at=now - 5),))
+    service.state = decide(service.policy, target, service._observe(), service.state, now).state
+    assert service.run(120).last.diagnosis is Diagnosis.DEGRADED
+    assert objectives(service.last).status is None
+    assert "kubectl logs --previous" in objectives(service.last).message
+    assert objectives(service.run(180).last).status is True

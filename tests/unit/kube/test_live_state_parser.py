@@ -214,6 +214,11 @@ def test_oom_kill_is_attributed_to_its_container(ends: dict[str, Any], killed_at
     assert found.pod("sidecar").killed_at is None
 
 
+def test_a_crash_has_its_time() -> None:
+    end = {"terminated": {"reason": "Error", "exitCode": 134, "finishedAt": "1970-01-01T00:01:30Z"}}
+    assert pod_facts(pod(containerStatuses=[{"name": "agent", "lastState": end}])).pod("agent").ended_at == 90.0
+
+
 @pytest.mark.parametrize(
     ("status", "flipped", "was_ready"),
     [("False", "01:10", False), ("False", "01:11", False), ("False", "09:00", True), ("True", "01:30", False)],

@@ -81,6 +81,19 @@ def was_killed(ctx: DecisionContext) -> bool:
     return at > 0 and ctx.now - at < ctx.policy.window_seconds
 
 
+def watch_crashes(ctx: DecisionContext) -> float:
+    """Return when a pod that had served runs was last seen down after its agent had terminated."""
+    since = ctx.now - CALM_WINDOWS * ctx.policy.window_seconds
+    is_down = any(pod.was_ready and pod.ended_at is not None and pod.ended_at > since for pod in ctx.target.pods)
+    return ctx.now if is_down else ctx.state.crashed_at
+
+
+def has_crashed(ctx: DecisionContext) -> bool:
+    """Return whether an agent has recently crashed. Its counters never show the runs that it lost."""
+    at = ctx.state.crashed_at
+    return at > 0 and ctx.now - at < CALM_WINDOWS * ctx.policy.window_seconds
+
+
 def is_settled(ctx: DecisionContext, windows: float = 1.0) -> bool:
     """Return whether this many metrics windows have passed since the load per pod was last disturbed."""
     return ctx.now - ctx.state.experiment.settled_at >= windows * ctx.policy.window_seconds
@@ -134,7 +147,8 @@ def _watch(ctx: DecisionContext, objective: Objective, target: float) -> Miss | 
     # In the first window after a change, the signal is still mixed with the runs before it.
     is_new = ctx.now - miss.changed_at <= ctx.policy.window_seconds
     mean = window if is_new else merged(ctx, miss.measured, window)
-    if mean.value <= target:
+    # One lucky window does not end a clear miss.
+    if mean.value <= target and not (miss.is_clear and ctx.now - miss.seen_at < ctx.policy.window_seconds):
         return None
     return replace(miss, measured=mean, is_clear=miss.is_clear or is_above(mean, target))
 

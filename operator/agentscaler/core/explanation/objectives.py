@@ -18,13 +18,20 @@ _OF_RUNS = {
     Objective.LATENCY: "Map a histogram with buckets near the target in spec.signals.overrides.latency",
     Objective.ERROR_RATE: "Map counters in spec.signals.overrides.requests and failedRequests",
 }
+_AFTER_CRASH = (
+    "The agent has recently crashed. Run `kubectl logs --previous` to see why. "
+    "If its heap was full, raise the memory limit or spec.tuning.replicas.min."
+)
 
 
 def objectives_met(ctx: DecisionContext) -> Condition:
     """Return the ObjectivesMet condition. Its message has one line for each objective that needs attention."""
     kind, missed = ConditionType.OBJECTIVES_MET, misses.missed(ctx)
     lines = [f"{name} is missed. {_response(ctx, name)}" for name in missed]
-    lines += [f"{name} has no data. {remedy}" for name, remedy in _without_data(ctx) if name not in missed]
+    if misses.has_crashed(ctx):  # this also explains missing metrics
+        lines.append(f"{Objective.ERROR_RATE} may omit lost runs. {_AFTER_CRASH}")
+    else:
+        lines += [f"{name} has no data. {remedy}" for name, remedy in _without_data(ctx) if name not in missed]
     if missed:
         return Condition(kind, False, Reason.OBJECTIVE_MISSED, "\n".join(lines))
     if lines:

@@ -43,14 +43,14 @@ NO_CHANGE_SUMMARIES = {
     Diagnosis.UNEVEN: "runs are queued at some pods while others are idle",
     Diagnosis.SLOW: "runs may be waiting inside the agent",
     Diagnosis.MEMORY_BOUND: "memory use is above the objective",
-    Diagnosis.DEGRADED: "an objective is missed",
+    Diagnosis.DEGRADED: "the load fits, but the ObjectivesMet condition reports a problem",
 }
 
 
 def diagnose(ctx: DecisionContext) -> Diagnosis:
     """Return the bottleneck of the service, or else its state."""
-    found = _diagnose_capacity(ctx)
-    return Diagnosis.DEGRADED if found in {Diagnosis.STEADY, Diagnosis.OVERSIZED} and misses.missed(ctx) else found
+    found, is_degraded = _diagnose_capacity(ctx), misses.missed(ctx) or misses.has_crashed(ctx)
+    return Diagnosis.DEGRADED if is_degraded and found in {Diagnosis.STEADY, Diagnosis.OVERSIZED} else found
 
 
 def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:

@@ -354,6 +354,8 @@ class ControllerState:
     calls, a changed `spec.replicas`, or the count found at startup."""
     called_at: float = 0.0
     """When a call to the provider last completed."""
+    crashed_at: float = 0.0
+    """When a pod was last seen down because its agent had crashed."""
     grown: Sample | None = None
     """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
     climb: Climb = NO_CLIMB
@@ -372,6 +374,7 @@ TRANSIENT_FIELDS = (
     "peaks",
     "needs",
     "called_at",
+    "crashed_at",
     "grown",
     "climb",
     "starting_pods",

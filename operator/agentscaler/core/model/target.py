@@ -24,6 +24,8 @@ class Pod:
     """The pod was ready and no longer is: it is restarting or failing its probe."""
     problem_kind: str = ""
     """The problem without node counts and durations, so that condition messages stay stable."""
+    ended_at: float | None = None
+    """When the agent container last terminated, for any reason."""
 
 
 @dataclass(frozen=True)

@@ -99,6 +99,8 @@ class PodFacts:
     """The label with its revision, such as `pod-template-hash`."""
     killed_at: Mapping[str, float] = field(default_factory=dict)
     """When each container was OOMKilled, by name, if that was its last termination."""
+    ended_at: Mapping[str, float] = field(default_factory=dict)
+    """When each container last terminated, by name."""
     limits: Mapping[str, Limits] = field(default_factory=dict)
     """The applied limits, by container."""
     was_ready: bool = False
@@ -119,9 +121,9 @@ class PodFacts:
         ready_at = self.ready_at if self.ready else None
         # Any restart resets the Ready time, but only the agent's shows that an unready pod had started.
         restarted = container in self.restarts if ready_at is None else bool(self.restarts)
-        killed_at = self.killed_at.get(container)
+        killed_at, ended_at = self.killed_at.get(container), self.ended_at.get(container)
         problem, kind = (str(self.stuck), self.stuck.kind) if self.stuck else ("", "")
-        return Pod(self.name, self.created_at, ready_at, problem, restarted, killed_at, self.was_ready, kind)
+        return Pod(self.name, self.created_at, ready_at, problem, restarted, killed_at, self.was_ready, kind, ended_at)
 
 
 @dataclass(frozen=True, slots=True)

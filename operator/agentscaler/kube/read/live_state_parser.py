@@ -172,7 +172,8 @@ def pod_facts(body: Body, current_hash: str | None = None) -> PodFacts:
         stuck=None if is_ready else _stuck(conditions, status),
         deletion_cost=integer(annotations.get(DELETION_COST)),
         template_hash=template_hash,
-        killed_at=MappingProxyType(dict(_killed_at(status))),
+        killed_at=MappingProxyType({name: at for name, at, reason in _ends(status) if reason == "OOMKilled"}),
+        ended_at=MappingProxyType({name: at for name, at, _ in _ends(status)}),
         limits=MappingProxyType(dict(_applied_limits(body.get("spec") or {}, status))),
         owner=Owner(sys.intern(owner.get("kind", "")), sys.intern(owner.get("name", ""))),
         marks=marks_of(annotations),
@@ -291,14 +292,15 @@ def _has_flipped(condition: Body, status: Body) -> bool:
     return flipped_at is not None and began_at is not None and flipped_at - began_at > 1
 
 
-def _killed_at(status: Body) -> Iterator[tuple[str, float]]:
+def _ends(status: Body) -> Iterator[tuple[str, float, str]]:
+    """Yield the name of each container that has terminated, with the time and the reason of its last end."""
     for container in status.get("containerStatuses") or ():
         for state in (container.get("state") or {}, container.get("lastState") or {}):
             end = state.get("terminated") or {}
             ended_at = unix_seconds(end.get("finishedAt"))
             if end:
-                if end.get("reason") == "OOMKilled" and ended_at is not None:
-                    yield container.get("name", ""), ended_at
+                if ended_at is not None:
+                    yield container.get("name", ""), ended_at, end.get("reason", "")
                 break
 
 
