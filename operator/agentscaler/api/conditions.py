@@ -216,8 +216,8 @@ class Reason(StrEnum):
     """On `MetricsAvailable` and `ScalingActive` (True). The required metrics are up to date."""
     SIGNALS_STALE = "SignalsStale"
     """On `MetricsAvailable` and `Ready`. The newest samples of a required metric are too old. Check that Prometheus
-    still scrapes the pods. If the interval in the message is wrong, correct the Helm value
-    `prometheus.<name>.scrapeIntervalSeconds`."""
+    still scrapes the pods, and that remote write takes less than a minute. If the interval in the message is wrong,
+    correct the Helm value `prometheus.<name>.scrapeIntervalSeconds`."""
     SIGNALS_EMPTY = "SignalsEmpty"
     """On `MetricsAvailable` and `Ready`. Prometheus has no series for a required metric. This is normal until new pods
     have been scraped. If it persists, check that Prometheus scrapes the pods with `namespace` and `pod` labels, and

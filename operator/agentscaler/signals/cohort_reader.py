@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from math import floor
 from typing import Final
 
+from agentscaler.signals.delays import LAG_SECONDS, MAX_DELAY_SECONDS
 from agentscaler.signals.endpoint import Call
 from agentscaler.signals.evaluation.cohorts import Counted, parse
 from agentscaler.signals.evaluation.rows import Key
@@ -16,8 +17,6 @@ from agentscaler.signals.query.plan import Plan
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.signals.side_queries import SideQueries, SideQuery
 
-LAG_SECONDS: Final = 5
-"""A window ends this long before its pass, so that its samples are stored. The runs of a later sample are lost."""
 FIRST_SECONDS: Final = 15
 """The length of an object's first window."""
 MAX_SECONDS: Final = 330
@@ -72,9 +71,10 @@ class CohortReader:
         starts: dict[str, int] = {}
         for request in requests:
             last = self._ends.get(request.uid)
-            # An end in the future means that the clock has moved backwards.
-            starts[request.uid] = last if last is not None and 0 <= end - last <= MAX_SECONDS else end - FIRST_SECONDS
-            self._ends[request.uid] = end
+            # A longer delay moves the end back, and the object waits. Beyond that, the clock has moved backwards.
+            if last is None or not -MAX_DELAY_SECONDS <= end - last <= MAX_SECONDS:
+                last = end - FIRST_SECONDS
+            starts[request.uid], self._ends[request.uid] = last, max(last, end)
         shared = _shared_starts([(each.namespace, starts[each.uid]) for each in requests if starts[each.uid] < end])
         windows: dict[int, list[SignalRequest]] = {}
         for request in requests:

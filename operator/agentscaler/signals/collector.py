@@ -18,6 +18,7 @@ from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.client.errors import QueryError, UnknownServer
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.cohort_reader import CohortReader
+from agentscaler.signals.delays import TOO_LATE, IngestionDelays
 from agentscaler.signals.endpoint import PASS_TIMEOUTS, Endpoint, OfObject, Owned, instant
 from agentscaler.signals.evaluation import derived
 from agentscaler.signals.evaluation.cohorts import Counted
@@ -72,6 +73,7 @@ class _GroupKey(NamedTuple):
     preset: str
     interval_seconds: int
     container_interval_seconds: int
+    delay_seconds: int
     batch: batches.Batch
 
 
@@ -148,6 +150,7 @@ class Collector:
         self._intervals = {
             name: ScrapeIntervals(each, self._sides[name], presets, clock) for name, each in self._endpoints.items()
         }
+        self._delays = {name: IngestionDelays(self._sides[name], each.of) for name, each in self._intervals.items()}
         self._groups: dict[_GroupKey, _Group] = {}
         self._batches = batches.Batches()
         self._cohorts = CohortReader()
@@ -189,7 +192,7 @@ class Collector:
 
         Args:
             requests: One for each object.
-            now: The evaluation time of all queries, Unix seconds.
+            now: Unix seconds. Queries are evaluated at this time, less the delay with which samples arrive.
             departures: Terminating and deleted pods. It is awaited after the queries, so both can run concurrently.
             with_cohort: The UIDs of the objects whose next cohort is read. Each cohort is returned only once.
             on_late: Receives the objects that have queries of their own, which are then neither awaited nor returned.
@@ -201,7 +204,7 @@ class Collector:
         """
         groups, observations = self._grouped(requests, now)
         self.last_tick_queries = {}
-        self._expire()
+        self._expire(now)
         await self._learn(groups, now, None if on_late is None else PATIENCE_SECONDS)
         for result in await asyncio.gather(
             *(
@@ -306,7 +309,8 @@ class Collector:
             return {}, False
         text = query_plan.dialect.narrowed(union([item.tagged for item in rows]), [namespace])
         kind = Owned if own else OfObject
-        response = await endpoint.ask(text, kind(frozenset([namespace]), instant(text, now)))
+        at = now - self._delays[request.server].of(request)
+        response = await endpoint.ask(text, kind(frozenset([namespace]), instant(text, at)))
         if isinstance(response, QueryError) or response.partial:
             return {}, False
         pod = endpoint.server.pod_label
@@ -323,6 +327,7 @@ class Collector:
         """Return the lowest memory of each pod in the minute before `at`, in Unix seconds. Unknown pods are omitted."""
         if (query_plan := self._plan_alone(request)) is None:
             return {}
+        at -= self._delays[request.server].of(request)
         return await lowest_memory(self._endpoints[request.server], query_plan, request, at)
 
     def _plan_alone(self, request: SignalRequest) -> Plan | None:
@@ -399,19 +404,22 @@ class Collector:
         await asyncio.gather(*(learn(name) for name in {server for server, _ in groups}))
 
     def _by_plan(self, key: tuple[str, str], requests: Iterable[SignalRequest]) -> dict[_GroupKey, list[SignalRequest]]:
-        """Split the objects of a server and preset by batch, and by scrape interval, which sets the rate windows."""
-        intervals = self._intervals[key[0]]
+        """Split the objects of a server and preset by batch, delay and scrape interval, which sets the windows."""
+        intervals, delays = self._intervals[key[0]], self._delays[key[0]]
         size = batches.MAX_OBJECTS if self._endpoints[key[0]].capabilities.long_queries else 1
-        groups: dict[tuple[int, int, batches.Batch], list[SignalRequest]] = {}
+        groups: dict[tuple[int, int, int, batches.Batch], list[SignalRequest]] = {}
         for request in requests:
             seconds = intervals.of(request)
             # A shorter interval of the container metrics changes no query, so it must not split a group.
             of_containers = max(seconds, intervals.of_containers(request.namespace))
-            groups.setdefault((seconds, of_containers, self._batches.of(request, size)), []).append(request)
+            batch = self._batches.of(request, size)
+            groups.setdefault((seconds, of_containers, delays.of(request), batch), []).append(request)
         server, preset = key
         return {_GroupKey(server, preset, *rest): members for rest, members in groups.items()}
 
-    def _expire(self) -> None:
+    def _expire(self, now: float) -> None:
+        for delays in self._delays.values():
+            delays.expire(now - GONE_SECONDS)
         clock = self._clock()
         gone = {uid for group in self._groups.values() for uid in group.expire(clock)}
         if gone:
@@ -423,7 +431,7 @@ class Collector:
 
     def _plan(self, key: _GroupKey, requests: Sequence[SignalRequest]) -> Plan:
         """Return the plan for all recently seen objects, so that queries do not depend on which objects are due."""
-        name, preset, interval_seconds, container_interval_seconds, _ = key
+        name, preset, interval_seconds, container_interval_seconds, *_ = key
         group = self._groups.setdefault(key, _Group())
         endpoint = self._endpoints[name]
         changed = group.saw(requests, self._clock())
@@ -450,7 +458,7 @@ class Collector:
         groups = {
             sender: group_key
             for group_key, members in self._by_plan(key, requests).items()
-            for sender in self._senders(group_key, members, now)
+            for sender in self._senders(group_key, members, now - group_key.delay_seconds)
         }
 
         def queried_at(sender: Sender) -> float:
@@ -461,18 +469,15 @@ class Collector:
         shared = await send_in_turns(awaited, lambda: self._clock() > until)
         counted: dict[str, Counted] = {}
 
-        async def count(tick: Tick, patience_seconds: float | None) -> None:
-            countable, sides = tick.countable(with_cohort), self._sides[key[0]]
-            counted.update(
-                await self._cohorts.read(sides, tick.plan, countable, now=now, patience_seconds=patience_seconds)
-            )
+        async def count(sender: Sender, patience_seconds: float | None) -> None:
+            counted.update(await self._count(groups[sender], sender.tick, with_cohort, now, patience_seconds))
 
         async def send_alone(sender: Sender) -> None:
             await sender.send()
-            await count(sender.tick, None)  # only its own objects wait
+            await count(sender, None)  # only its own objects wait
 
         # Cohorts are read last, so that they never take a connection from a signal.
-        await asyncio.gather(*(count(sender.tick, None if on_late is None else PATIENCE_SECONDS) for sender in shared))
+        await asyncio.gather(*(count(sender, None if on_late is None else PATIENCE_SECONDS) for sender in shared))
         leaving = await departures if departures is not None else {}
         observations: dict[str, Observation] = {}
         late: list[Late] = []
@@ -491,6 +496,18 @@ class Collector:
                 on_late(each)
         self.last_tick_queries[key] = endpoint.usage.queries - before
         return observations
+
+    async def _count(
+        self, key: _GroupKey, tick: Tick, uids: Collection[str], now: float, patience_seconds: float | None
+    ) -> dict[str, Counted]:
+        """Measure the delay of the samples, and read the cohorts. A window stays open until its samples are stored."""
+        delays, sides, at = self._delays[key.server], self._sides[key.server], now - key.delay_seconds
+        if key.delay_seconds:
+            await delays.measure(tick.plan, tick.requests, now, patience_seconds)
+        else:
+            delays.note(tick.requests, tick.rows[0], now)
+        complete = [each for each in tick.countable(uids) if delays.is_complete(each, at)]
+        return await self._cohorts.read(sides, tick.plan, complete, now=at, patience_seconds=patience_seconds)
 
     def _later(
         self, requests: Sequence[SignalRequest], pending: Pending, assess: Callable[[], dict[str, Observation]]
@@ -513,10 +530,13 @@ class Collector:
         """Return the observations of objects whose queries have all ended."""
         group, intervals = self._groups[key], self._intervals[key.server]
         available, clock = self._endpoints[key.server].available, self._clock()
-        observations = tick.observations(requests, group.slow, now, intervals.advice, leaving)
+        observations = tick.observations(requests, group.slow, now - key.delay_seconds, intervals.advice, leaving)
         for request in requests:
             member = group.members[request.uid]
             seen, continuity, member.queried_at = observations[request.uid], member.continuity, clock
+            if key.delay_seconds:
+                too_late = (TOO_LATE,) if self._delays[key.server].is_too_long(request) else ()
+                seen = replace(seen, evaluated_at=now, problems=(*too_late, *seen.problems))
             intervals.review(request, seen)
             # An outage of the whole server is not bridged, so that a fallback starts on time.
             if not available:

@@ -1,0 +1,143 @@
+"""Measures how late the samples of each object reach the server, as they do with remote write.
+
+The queries of such an object are evaluated that much earlier. Otherwise its rates would be too low, and the runs of a
+cohort would arrive after their window has been read. Old samples alone are no delay, because scraping may have
+stopped. Samples are late if the missing ones then arrive with old timestamps.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
+from math import ceil, inf
+from typing import Final
+
+from agentscaler.api.conditions import Reason
+from agentscaler.signals.client.errors import InvalidResponse
+from agentscaler.signals.client.prometheus import QueryResponse
+from agentscaler.signals.endpoint import instant
+from agentscaler.signals.evaluation import rows
+from agentscaler.signals.query import templates
+from agentscaler.signals.query.plan import Plan
+from agentscaler.signals.query.promql import union
+from agentscaler.signals.query.request import SignalRequest
+from agentscaler.signals.side_queries import SideQueries, SideQuery
+
+LAG_SECONDS: Final = 5
+"""A sample that is stored within this time is not late."""
+MAX_DELAY_SECONDS: Final = 60
+"""A longer delay is reported, and followed only this far."""
+STEP_SECONDS: Final = 10
+"""Delays are rounded up to a multiple of this, so that objects can share queries."""
+HOLD_SECONDS: Final = 300.0
+"""The longest delay of this period applies, because delays vary and each change regroups the object."""
+TIMEOUT_SHARE: Final = 0.4
+"""Share of the server's timeout that a measurement may use. The pass waits for it."""
+TOO_LATE: Final = (
+    str(Reason.SIGNALS_STALE),
+    (
+        f"Samples reach Prometheus more than {MAX_DELAY_SECONDS} s late, so the operator cannot measure load and "
+        "capacity reliably. Check remote write and the clocks, or query the Prometheus that scrapes the pods."
+    ),
+)
+_ROWS: Final = ("oldest", "newest")
+_NOTHING: Final = templates.Wanted((), (), (), ())
+
+
+@dataclass(slots=True)
+class _Delay:
+    """The measurements of one object. Times are Unix seconds."""
+
+    measured_at: float = -inf
+    due_at: float = inf
+    """The time of the first scrape that was missing then."""
+    seen: tuple[tuple[int, float], ...] = ()
+    """Recent delays, each with the time when it was last seen."""
+
+    @property
+    def seconds(self) -> int:
+        return max((seconds for seconds, _ in self.seen), default=0)
+
+    @property
+    def overdue_seconds(self) -> float:
+        return self.measured_at - self.due_at
+
+    def add(self, now: float, due_at: float, interval_seconds: int) -> None:
+        seen = {seconds: at for seconds, at in self.seen if 0 <= now - at < HOLD_SECONDS}
+        # The sample that has arrived was already missing at the last measurement, or its successor is overdue too.
+        is_late = self.due_at < due_at < max(self.measured_at + interval_seconds, now) - LAG_SECONDS
+        if is_late and self.overdue_seconds > LAG_SECONDS:
+            seen[STEP_SECONDS * ceil(self.overdue_seconds / STEP_SECONDS)] = now
+        self.measured_at, self.due_at, self.seen = now, due_at, tuple(seen.items())
+
+
+class IngestionDelays:
+    """The delays of the objects of one server. An object whose samples are on time costs no query and no state.
+
+    Args:
+        queries: Sends the queries.
+        interval_of: Returns the scrape interval of an object, in seconds.
+    """
+
+    def __init__(self, queries: SideQueries, interval_of: Callable[[SignalRequest], int]) -> None:
+        self._queries = queries
+        self._interval_of = interval_of
+        self._objects: dict[rows.Key, _Delay] = {}
+
+    def of(self, request: SignalRequest) -> int:
+        """Return how many seconds before the pass an object's queries are evaluated."""
+        known = self._objects.get(request.key)
+        return min(known.seconds, MAX_DELAY_SECONDS) if known else 0
+
+    def is_too_long(self, request: SignalRequest) -> bool:
+        """Return whether an object's samples are later than its queries can follow."""
+        known = self._objects.get(request.key)
+        return known is not None and known.seconds > MAX_DELAY_SECONDS
+
+    def is_complete(self, request: SignalRequest, at: float) -> bool:
+        """Return whether no sample is overdue for the evaluation time `at`."""
+        known = self._objects.get(request.key)
+        return known is None or at - known.due_at <= LAG_SECONDS
+
+    def note(
+        self, requests: Iterable[SignalRequest], found: Mapping[rows.Key, Mapping[str, float]], now: float
+    ) -> None:
+        """Take the sample times from rows that were evaluated at `now`, the time of the pass."""
+        for request in requests:
+            its, interval = found.get(request.key, {}), self._interval_of(request)
+            oldest, newest = (its.get(row, inf) for row in _ROWS)
+            # A pod that is far behind the others has ended without a staleness marker.
+            due_at = (oldest if newest - oldest <= 2 * interval else newest) + interval
+            if now - due_at > LAG_SECONDS or request.key in self._objects:
+                known = self._objects.setdefault(request.key, _Delay())
+                known.add(now, due_at, interval)
+                if not known.seen and known.overdue_seconds <= LAG_SECONDS:
+                    del self._objects[request.key]
+
+    async def measure(
+        self, query_plan: Plan, requests: Sequence[SignalRequest], now: float, patience_seconds: float | None
+    ) -> None:
+        """Query the sample times of delayed objects. Their other queries cannot show that the delay has ended."""
+        dialect = query_plan.dialect
+
+        def take(namespaces: frozenset[str], response: QueryResponse) -> None:
+            its = [each for each in requests if each.namespace in namespaces and not response.partial]
+            with suppress(InvalidResponse):
+                self.note(its, rows.parse(response, dialect.server, {each.key: "" for each in its}).values, now)
+
+        items = [each for each in templates.targets(query_plan.preset, dialect, _NOTHING) if each.row in _ROWS]
+        if not items:  # The object has changed to a framework without such metrics.
+            self.note(requests, {}, now)
+            return
+        promql, timeout_seconds = union([each.tagged for each in items]), dialect.server.timeout_seconds * TIMEOUT_SHARE
+        subject = ("delays", requests[0].preset, tuple(workload for workload, _ in dialect.pods))
+        query = SideQuery(subject, promql, dialect, timeout_seconds, partial(instant, at=now), take)
+        if tasks := await self._queries.ask(query, (each.namespace for each in requests)):
+            await asyncio.wait(tasks, timeout=patience_seconds)
+
+    def expire(self, before: float) -> None:
+        """Drop the objects that have not been measured since a Unix time."""
+        self._objects = {key: each for key, each in self._objects.items() if each.measured_at >= before}
