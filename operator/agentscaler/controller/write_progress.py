@@ -9,7 +9,7 @@ from typing import Any
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.settings import Settings
 from agentscaler.kube.client.errors import Problem
-from agentscaler.kube.manifests.owned_objects import template_hash
+from agentscaler.kube.manifests.template_identity import template_hash
 from agentscaler.kube.read.live_state import ConfigMapFacts, LiveState
 from agentscaler.kube.read.live_state_parser import config_map_facts
 from agentscaler.kube.read.workload import Workload
@@ -112,6 +112,8 @@ class WriteProgress:
     """Since when the required metrics have been unavailable; None while they are available."""
     status_basis: tuple[object, ...] = ()
     """The `document.basis` of the last pass that found the stored status up to date."""
+    saved_at: float = 0.0
+    """When status was last known to contain all that had been learned."""
     peers: PeerProgress = field(default_factory=PeerProgress)
     _replicas: int | None = None
     """The replica count of the last write to the Deployment, if that write went to `/scale`."""

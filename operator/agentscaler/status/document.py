@@ -1,7 +1,7 @@
 """Builds the status of an AgentDeployment and decides whether it is worth a write. Pure.
 
 Status is written when a setting, a user's request, a condition or a pod count changes. Numbers that drift, such as
-signal values, never cause a write; they are refreshed when something else does.
+signal values, never cause a write; they are refreshed when something else does, or when learned state is saved.
 """
 
 from __future__ import annotations
@@ -102,6 +102,8 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
     if decision is not None:
         status["diagnosis"] = str(decision.diagnosis)
         status |= _decided(inputs, decision, outcome, old, now)
+    elif old.get("observedGeneration") == inputs.record.generation and outcome.problem is None:
+        status["recommended"] = old.get("recommended")
     return {key: value for key, value in status.items() if value not in (None, [], {})}
 
 

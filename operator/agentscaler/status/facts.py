@@ -21,7 +21,8 @@ from agentscaler.core.model.target import Standby, Target
 from agentscaler.core.model.values import replace
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.kube.client.errors import Problem
-from agentscaler.kube.manifests.owned_objects import release_hash, settings_name, template_hash
+from agentscaler.kube.manifests.owned_objects import settings_name
+from agentscaler.kube.manifests.template_identity import release_hash
 from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.choices import workers_variable
@@ -144,8 +145,7 @@ class Inputs:
         if workload.applied_hash == workload.written_hash:
             is_undone = workload.is_restore_undone
         else:
-            restarted_for = workload.template.restarted_for
-            is_undone = workload.applied_hash != template_hash(self.record, restarted_for, workload.workers)
+            is_undone = not workload.is_current(self.record)
         return is_undone and workload.release == release_hash(self.record)
 
     @property
@@ -296,6 +296,8 @@ class Event:
     note: str
     warning: bool = False
     action: str = "Tune"
+    is_transition: bool = False
+    """A condition has changed. That is never a duplicate, because the last event must match the condition."""
 
 
 @dataclass(frozen=True)

@@ -20,6 +20,8 @@ MAX_CHANGES: Final = 40
 """The number of replica changes that are stored. Older ones are merged into the oldest stored change."""
 _REQUEST_FIELDS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
 """The fields that detect a new replica request. If they are stale, a restart repeats a request or misses one."""
+_LEARNING: Final = ("learned", "usage", "capacity", "pod_limit", "leak", "experiment")
+"""The stored parts that take long to measure again."""
 _OPEN_SLOTS: Final = 1.3
 """The ratio of workers to the runs that version 1 sized a pod for."""
 _VERSION: Final = "version"
@@ -49,6 +51,21 @@ def stored(status: Mapping[str, Any]) -> ControllerState:
     """Return the controller state in a status, or an empty state if there is none."""
     core = (status.get("memory") or {}).get("core")
     return decode(core) if isinstance(core, Mapping) else _DEFAULT
+
+
+def with_version_renamed(state: ControllerState, old: str, new: str) -> ControllerState:
+    """Attribute what was learned to another hash of the same pod template."""
+    return replace(
+        state,
+        capacity=replace(state.capacity, version=state.capacity.version.replace(old, new)),
+        pod_limit=replace(state.pod_limit, version=state.pod_limit.version.replace(old, new)),
+    )
+
+
+def has_unsaved_learning(state: ControllerState, status: Mapping[str, Any]) -> bool:
+    """Return whether a restart would lose something that the estimators have measured."""
+    new, old = encode(state), encode(stored(status))
+    return any(new.get(key) != old.get(key) for key in _LEARNING)
 
 
 def replica_requests(memory: ControllerState) -> dict[str, Any]:

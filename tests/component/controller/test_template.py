@@ -291,3 +291,11 @@ async def test_deployment_from_the_first_release_is_repaired_with_its_next_chang
     made = stage.deployment()
     assert not {"serviceAccount", "serviceAccountName"} & made["spec"]["template"]["spec"].keys()
     assert made["spec"]["template"]["metadata"]["labels"] == {NAME_LABEL: "one"}
+
+
+async def test_template_that_fails_again_emits_its_warning_again(stage: Stage) -> None:
+    bad = {"spec": {"containers": [{"name": "agent", "image": "agent:1", "imagePullPolicy": "Nope"}]}}
+    for template in (bad, TEMPLATE, bad):
+        stage.apply(template=template)
+        await stage.tick(3)
+    assert [reason for reason, _ in stage.events()].count("InvalidTemplate") == 2

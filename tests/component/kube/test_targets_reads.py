@@ -20,7 +20,8 @@ from agentscaler.kube.client.paths import (
     DEPLOYMENTS,
     HORIZONTAL_POD_AUTOSCALERS,
 )
-from agentscaler.kube.manifests.owned_objects import MANAGED_BY, MANAGER, SCALE_MANAGER, WORKERS, deployment
+from agentscaler.kube.manifests.owned_objects import MANAGED_BY, MANAGER, SCALE_MANAGER, deployment
+from agentscaler.kube.manifests.template_identity import WORKERS
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch import reflector, stream

@@ -8,7 +8,7 @@ from agentscaler.api.spec import parse_spec
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.manifest import spec_of
 from agentscaler.gate.command import build_parser
-from agentscaler.kube.manifests import owned_objects
+from agentscaler.kube.manifests import owned_objects, template_identity
 from agentscaler.policy.resolve import resolve
 from tests.support.api.corpus import TEMPLATE, owned
 from tests.support.kube.records import record
@@ -23,7 +23,7 @@ def test_both_names_build_the_same_deployment() -> None:
 
 @pytest.mark.parametrize("gate", GATES)
 def test_template_hash_equals_the_one_stored_by_earlier_operators(gate: dict[str, object]) -> None:
-    assert owned_objects.template_hash(record(TEMPLATE, gate=gate), None) == "fb15df775886e873"
+    assert template_identity.template_hash(record(TEMPLATE, gate=gate), None) == "fb15df775886e873"
 
 
 def test_sidecar_keeps_the_flags_that_older_gate_images_accept() -> None:

@@ -10,6 +10,7 @@ import pytest
 from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.kube.manifests.owned_objects import deployment
+from agentscaler.kube.manifests.template_identity import template_hash
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import deployment_of
@@ -61,3 +62,10 @@ def test_more_pods_than_calls_is_reported() -> None:
     assert problem is not None
     assert "Set tuning.replicas.max to 40" in problem.message
     assert calls_of_a_pod(case_of(record(owned()), LiveState()), 4) is None
+
+
+def test_workers_variable_is_no_rollout() -> None:
+    tuned = record(owned(gate=ONE.spec_raw["gate"], tuning={"workers": {"variable": "JOBS"}}))
+    written = template_hash(tuned, None, 3)
+    live = facts(4, applied_hash=written, written_hash=written, workers=3)
+    assert calls_of_a_pod(case_of(tuned, LiveState(workload=live)), 4) == 10

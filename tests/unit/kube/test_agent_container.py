@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.agent import DEFAULT_CONTAINER, agent
-from agentscaler.kube.manifests import owned_objects
+from agentscaler.kube.manifests import owned_objects, template_identity
 from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.kube.read.live_state_parser import pod_facts
 from agentscaler.kube.read.pod_limits import PodLimits
@@ -65,9 +65,9 @@ def test_settings_are_mounted_in_the_container_whose_limits_apply(made: AgentDep
 
 
 def test_template_hash_matches_earlier_versions() -> None:
-    assert owned_objects.template_hash(record("web"), None) == "25665d0f4f5ed352"
-    assert owned_objects.template_hash(record("istio-proxy"), None) == "1222943a5eba807e"
-    assert owned_objects.template_hash(record("web", "agent"), None) == "6fc2251f8f030aba"
+    assert template_identity.template_hash(record("web"), None) == "25665d0f4f5ed352"
+    assert template_identity.template_hash(record("istio-proxy"), None) == "1222943a5eba807e"
+    assert template_identity.template_hash(record("web", "agent"), None) == "6fc2251f8f030aba"
 
 
 def deployment(uid: str = "d", template: str = "1Gi", pods: int = 1, *, owned: bool = True) -> Workload:

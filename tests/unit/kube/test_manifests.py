@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.kube.manifests import owned_objects
+from agentscaler.kube.manifests import owned_objects, template_identity
 from agentscaler.kube.workloads.reference import WorkloadRef
 from tests.support.kube.records import TEMPLATE, record
 
@@ -67,37 +67,37 @@ def test_adopted_deployment_owns_the_settings_without_controlling_them() -> None
 
 @pytest.mark.parametrize("spec", [{"replicas": 7}, {"tuning": {"replicas": {"max": 9}}}, {"paused": True}])
 def test_fields_outside_the_template_do_not_change_its_hash(spec: dict[str, Any]) -> None:
-    assert owned_objects.template_hash(record(**spec), None) == owned_objects.template_hash(record(), None)
+    assert template_identity.template_hash(record(**spec), None) == template_identity.template_hash(record(), None)
 
 
 def test_template_container_and_restarts_change_its_hash() -> None:
     changed = copy.deepcopy(TEMPLATE)
     changed["spec"]["containers"][0]["image"] = "s:2"
     hashes = {
-        owned_objects.template_hash(record(), None),
-        owned_objects.template_hash(record(changed), None),
-        owned_objects.template_hash(record(container="agent"), None),
-        owned_objects.template_hash(record(), 4),
+        template_identity.template_hash(record(), None),
+        template_identity.template_hash(record(changed), None),
+        template_identity.template_hash(record(container="agent"), None),
+        template_identity.template_hash(record(), 4),
     }
     assert len(hashes) == 4
 
 
 def test_gate_is_in_the_hash_but_its_runtime_settings_are_not() -> None:
     gates = [{}, {"line": ["openai"]}, *({"line": ["openai"], "maxConcurrentCalls": most} for most in (4, 5))]
-    hashes = [owned_objects.template_hash(record(gate=gate), None) for gate in gates]
-    assert owned_objects.template_hash(record(), None) not in hashes
+    hashes = [template_identity.template_hash(record(gate=gate), None) for gate in gates]
+    assert template_identity.template_hash(record(), None) not in hashes
     assert hashes[0] != hashes[1] == hashes[2] == hashes[3]
 
 
 def test_the_hash_does_not_depend_on_the_order_of_keys() -> None:
     turned = {"spec": TEMPLATE["spec"], "metadata": TEMPLATE["metadata"]}
-    assert owned_objects.template_hash(record(turned), None) == owned_objects.template_hash(record(), None)
+    assert template_identity.template_hash(record(turned), None) == template_identity.template_hash(record(), None)
 
 
 def test_injected_fields_are_not_in_the_hash(monkeypatch: pytest.MonkeyPatch) -> None:
-    before = owned_objects.template_hash(record(), None)
+    before = template_identity.template_hash(record(), None)
     monkeypatch.setattr(owned_objects, "SETTINGS_VOLUME", "other")
-    assert owned_objects.template_hash(record(), None) == before
+    assert template_identity.template_hash(record(), None) == before
 
 
 def test_a_restart_is_in_the_pod_template() -> None:

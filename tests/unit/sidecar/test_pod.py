@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.kube.manifests import owned_objects
+from agentscaler.kube.manifests import owned_objects, template_identity
 from agentscaler.sidecar.container import GateError, check_version
 from agentscaler.sidecar.running import image_of
 from tests.support.kube.records import record
@@ -96,7 +96,7 @@ def test_version_without_native_sidecars_is_rejected() -> None:
 def test_template_hash_covers_the_gate_but_not_the_default_image() -> None:
     template = {"spec": pod()}
     plain, with_gate = record(template), record(template, gate={})
-    assert owned_objects.template_hash(plain, None) != owned_objects.template_hash(with_gate, None)
+    assert template_identity.template_hash(plain, None) != template_identity.template_hash(with_gate, None)
     images = [owned_objects.deployment(with_gate, gate_image=image) for image in ("one", "two")]
     assert images[0]["metadata"] == images[1]["metadata"]
     assert [image_of(each["spec"]["template"]["spec"]) for each in images] == ["one", "two"]

@@ -9,7 +9,6 @@ from __future__ import annotations
 from math import ceil
 
 from agentscaler.core.model.observation import SignalName
-from agentscaler.kube.manifests.owned_objects import template_hash
 from agentscaler.kube.read.workload import Workload
 from agentscaler.status.facts import Inputs
 
@@ -41,7 +40,7 @@ def _will_roll(inputs: Inputs, workload: Workload) -> bool:
     """Return whether a changed pod template is about to be written. Settings are written before it."""
     if inputs.record.adopts or inputs.is_rolled_back:
         return False
-    return workload.applied_hash != template_hash(inputs.record, workload.template.restarted_for)
+    return not workload.is_current(inputs.record)
 
 
 def _surge(most: str, replicas: int) -> int:

@@ -37,10 +37,9 @@ from agentscaler.kube.manifests.owned_objects import (
     TEMPLATE_HASH,
     Body,
     deployment,
-    fingerprint,
-    template_hash,
 )
 from agentscaler.kube.manifests.ownership import controller_uid, may_manage
+from agentscaler.kube.manifests.template_identity import fingerprint
 from agentscaler.kube.read.target_problems import deployment_taken
 from agentscaler.kube.read.workload import Workload
 from agentscaler.sidecar.container import GateError, check_version
@@ -184,7 +183,7 @@ class DeploymentWriter:
 
     def _image(self, inputs: Inputs, facts: Workload) -> str:
         """Return the gate image: the live one until the user edits the spec, so that an upgrade restarts no pods."""
-        unchanged = facts.applied_hash == template_hash(inputs.record, facts.template.restarted_for, facts.workers)
+        unchanged = facts.is_current(inputs.record)
         return facts.template.gate_image if unchanged and facts.template.gate_image else self._gate_image
 
     def _drifted(self, facts: Workload, progress: WriteProgress, now: float) -> bool:

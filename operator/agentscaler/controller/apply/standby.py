@@ -14,9 +14,10 @@ from agentscaler.gate.transport.address import Address
 from agentscaler.kube.client.api import APPLY, JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Refused, problem_of, sentence
 from agentscaler.kube.client.paths import DEPLOYMENTS, PODS, SERVICES
-from agentscaler.kube.manifests.owned_objects import MANAGER, TOUCHED, fingerprint, labels_of, owner_of
+from agentscaler.kube.manifests.owned_objects import MANAGER, TOUCHED, labels_of, owner_of
 from agentscaler.kube.manifests.ownership import has_labels_of
 from agentscaler.kube.manifests.standby import BACKENDS, ready_service, standby_deployment, standby_name
+from agentscaler.kube.manifests.template_identity import fingerprint
 from agentscaler.kube.read.live_state import StandbyFacts
 from agentscaler.kube.read.workload import Workload
 from agentscaler.status.facts import Inputs, Outcome

@@ -12,7 +12,8 @@ from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, problem_of
 from agentscaler.kube.client.paths import DEPLOYMENTS
-from agentscaler.kube.manifests.owned_objects import MANAGER, RESTARTED_AT, WORKERS, Body
+from agentscaler.kube.manifests.owned_objects import MANAGER, Body
+from agentscaler.kube.manifests.template_identity import RESTARTED_AT, WORKERS
 from agentscaler.status.facts import Inputs, Outcome
 
 

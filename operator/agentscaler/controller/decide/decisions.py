@@ -36,6 +36,9 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
         return
     tracked.progress.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
     state = stored_memory.stored(record.status)
+    tracked.progress.saved_at = state.decided_at
+    if live.workload is not None and (template := live.workload.template).former_version:
+        state = stored_memory.with_version_renamed(state, template.former_version, template.version)
     text = recovered_tuning(record, live.configmap) if live.configmap is not None else None
     settings = settings_file.settings_of(text) if text else None
     target = _target(record, resolved, live, state)

@@ -179,7 +179,7 @@ class Observer:
             standby,
             clash=clash,
             may_block_pod=wake.may_be_blocked(inputs),
-            has_new_template=wake.has_new_template(inputs, tracked.progress),
+            has_new_template=wake.has_new_template(inputs),
             wake_failure=wake.wake_failure(inputs),
         )
         pods = [pod.address for pod in inputs.live.pods if not pod.terminating]

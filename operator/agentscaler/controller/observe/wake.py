@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.gate.defaults import STANDBY_HOLD_SECONDS
 from agentscaler.kube.client.errors import sentence
@@ -19,7 +18,7 @@ _HEAD_START_UPS: Final = 2.0
 """The time that a pod gets to start, in multiples of the usual startup time."""
 
 
-def has_new_template(inputs: Inputs, progress: WriteProgress) -> bool:
+def has_new_template(inputs: Inputs) -> bool:
     """Return whether the next pod could have a template that has never had a ready pod."""
     workload = inputs.live.workload
     if workload is None:
@@ -27,9 +26,7 @@ def has_new_template(inputs: Inputs, progress: WriteProgress) -> bool:
     # A paused Deployment starts the pods of its earlier template.
     if workload.paused or workload.slept_with not in {"", workload.template.fingerprint}:
         return True
-    return not inputs.record.adopts and workload.applied_hash != progress.wanted_template_hash(
-        inputs.record, workload.template.restarted_for, workload.workers
-    )
+    return not inputs.record.adopts and not workload.is_current(inputs.record)
 
 
 def wake_failure(inputs: Inputs) -> str:

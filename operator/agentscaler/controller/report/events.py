@@ -18,7 +18,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.status.facts import Event
 
 QUIET_SECONDS: Final = 600.0
-"""Minimum time between two events with the same object, reason and note."""
+"""Minimum time between two events with the same object, reason and note, except for transitions."""
 _EVENTS: Final = Resource("events.k8s.io", "v1", "events")
 _MAX_REMEMBERED: Final = 10_000
 _MAX_NOTE_BYTES: Final = 1000  # the API server's limit is 1024 bytes
@@ -46,7 +46,7 @@ class Events:
             regarding: A reference to another object in its namespace that gets the event instead.
         """
         key = (record.uid, str(event.reason), event.note)
-        if 0 <= now - self._emitted_at.get(key, -QUIET_SECONDS) < QUIET_SECONDS:
+        if not event.is_transition and 0 <= now - self._emitted_at.get(key, -QUIET_SECONDS) < QUIET_SECONDS:
             return False
         self._emitted_at[key] = now
         self._emitted_at.move_to_end(key)

@@ -34,6 +34,8 @@ WARNING_STATUS = {
     ConditionType.GRACE_PERIOD_TOO_SHORT: "True",
 }
 
+SAVE_SECONDS = 3600.0
+"""Learned state alone causes a write only this often."""
 _OUTDATED = Problem(Reason.WRITE_FAILED, "The AgentDeployment changed after it was read. The operator will retry.")
 
 
@@ -47,7 +49,9 @@ class StatusWriter:
     async def write(
         self, inputs: Inputs, outcome: Outcome, progress: WriteProgress, *, must: bool = False
     ) -> tuple[bool, Problem | None, tuple[Event, ...]]:
-        """Write the status if it differs in more than drifting numbers. Never raises a `KubeError`.
+        """Write the status if it differs in more than drifting numbers, or to save learning.
+
+        Never raises a `KubeError`.
 
         Args:
             inputs: The object in this reconcile pass.
@@ -72,12 +76,13 @@ class StatusWriter:
             inputs = replace(inputs, decision=None)  # it changed nothing, and the outage may be brief
         old = record.status  # It is newer than that of `inputs` if a scale-in was announced.
         basis = (old, *document.basis(inputs, outcome, progress.fingerprint))
-        if basis == progress.status_basis:
+        saves = _is_save_due(inputs, outcome, progress)
+        if basis == progress.status_basis and not saves:
             return False, None, ()
         shown = document.shown(inputs, outcome, progress.fingerprint)
         # The complete status is truncated, so it can equal the stored one although `shown` does not.
-        new = document.whole(shown, inputs, outcome) if document.needs_write(shown, old) else None
-        if new is None or not document.needs_write(new, old):
+        new = document.whole(shown, inputs, outcome) if saves or document.needs_write(shown, old) else None
+        if new is None or not (saves or document.needs_write(new, old)):
             progress.status_basis = basis
             return False, None, ()
         if not must and self._api.is_congested(record.namespace) and not document.is_urgent(new, old):
@@ -96,7 +101,19 @@ class StatusWriter:
         except KubeError as error:
             return False, problem_of(error), ()
         self._store.patched(record.uid, response)
+        if new.get("memory") != old.get("memory"):
+            progress.saved_at = inputs.now
         return True, None, tuple(_transitions(new, old))
+
+
+def _is_save_due(inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> bool:
+    """Return whether status must be written for the learned state alone. If nothing is new, the wait starts again."""
+    if abs(inputs.now - progress.saved_at) < SAVE_SECONDS or inputs.decision is None or outcome.is_unapplied(inputs):
+        return False
+    if stored_memory.has_unsaved_learning(outcome.state, inputs.record.status):
+        return True
+    progress.saved_at = inputs.now
+    return False
 
 
 def _may_keep_metrics_available(inputs: Inputs, outcome: Outcome) -> bool:
@@ -129,5 +146,7 @@ def _transitions(new: Body, old: Mapping[str, Any]) -> list[Event]:
             continue
         warning = each["status"] == bad
         if warning or known == bad:
-            events.append(Event(Reason(each["reason"]), each["message"], warning=warning, action=each["type"]))
+            events.append(
+                Event(Reason(each["reason"]), each["message"], warning=warning, action=each["type"], is_transition=True)
+            )
     return events

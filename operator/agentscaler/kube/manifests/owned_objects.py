@@ -1,20 +1,21 @@
-"""The objects that the operator creates, as plain dicts: the Deployment and the settings ConfigMap.
-
-Pure. The template hash covers only the user's input (template, container, gate, restarts). If a new operator version
-injects something different, a workload gets it with the user's next change, so an upgrade causes no rollout.
-"""
+"""The objects that the operator creates, as plain dicts: the Deployment and the settings ConfigMap. Pure."""
 
 from __future__ import annotations
 
-import hashlib
-import json
 from collections.abc import Mapping
 from copy import deepcopy
 from typing import Any, Final
 
 from agentscaler.api.agent import agent
-from agentscaler.api.gate import pod_fields
 from agentscaler.api.template_shape import misshapen
+from agentscaler.kube.manifests.template_identity import (
+    RESTARTED_AT,
+    SETTINGS_GENERATION,
+    WORKERS,
+    release_hash,
+    template_hash,
+    workers_env,
+)
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.workloads.reference import DEPLOYMENT, ROLLOUT, STATEFUL_SET, WorkloadRef
 from agentscaler.sidecar.container import GateError, add_gate
@@ -38,10 +39,6 @@ RELEASE: Final = "agentscaler.dev/release"
 `kubectl rollout undo` restores annotations but not labels, so the two template hashes differ after it."""
 RESTORED_AT: Final = "agentscaler.dev/restored-at"
 """Both a label and an annotation, for the same purpose. A reverted change leaves a revision with the current hash."""
-SETTINGS_GENERATION: Final = "agentscaler.dev/settings-generation"
-RESTARTED_AT: Final = "agentscaler.dev/restarted-at"
-WORKERS: Final = "agentscaler.dev/workers"
-"""The worker count that the pods have in their environment, with `tuning.workers.variable`."""
 STANDBY_LABEL: Final = "agentscaler.dev/standby"
 ASLEEP: Final = "agentscaler.dev/asleep"
 """The label of a Deployment that the operator has put to sleep, until a pod is ready again. Its value is the
@@ -60,39 +57,6 @@ NO_ROLLOUT: Final = {"reloader.stakater.com/ignore": "true", "flagger.app/config
 _SETTINGS_MOUNT: Final = {"name": SETTINGS_VOLUME, "mountPath": SETTINGS_PATH}
 
 Body = dict[str, Any]
-
-
-def fingerprint(value: object) -> str:
-    """Return a hash of a JSON value as 16 hex digits, independent of key order."""
-    canonical = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
-    return hashlib.sha256(canonical.encode()).hexdigest()[:16]
-
-
-def template_hash(record: AgentDeploymentRecord, restart_generation: int | None, workers: int | None = None) -> str:
-    """Return a hash of everything in the Deployment that the user controls, except replicas.
-
-    Args:
-        record: An AgentDeployment with a template.
-        restart_generation: Settings generation that the pods were last restarted for; None with Hot delivery.
-        workers: The value of `tuning.workers.variable`, if that is set.
-    """
-    parts = [record.spec_raw.get("template"), record.spec_raw.get("container"), restart_generation]
-    gate = record.spec_raw.get("gate")
-    if gate is not None:
-        parts.append(pod_fields(gate))
-    if variable := _workers_variable(record, workers):
-        parts.append(variable)
-    return fingerprint(parts)
-
-
-def release_hash(record: AgentDeploymentRecord) -> str:
-    """Return a hash of `spec.template` alone. An edit of the gate during an incident is no release."""
-    return fingerprint(record.spec_raw.get("template"))
-
-
-def _workers_variable(record: AgentDeploymentRecord, workers: int | None) -> Body | None:
-    name = ((record.spec_raw.get("tuning") or {}).get("workers") or {}).get("variable")
-    return {"name": name, "value": str(workers)} if name and workers else None
 
 
 def settings_name(record: AgentDeploymentRecord) -> str:
@@ -265,7 +229,7 @@ def _template(
     wanted = record.spec_raw.get("container") or agent([each["name"] for each in containers], annotations)
     for container in containers:
         if container["name"] == wanted:
-            if variable := _workers_variable(record, workers):
+            if variable := workers_env(record, workers):
                 # It comes first, so that the other variables can refer to it.
                 others = [each for each in container.get("env") or () if each.get("name") != variable["name"]]
                 container["env"] = [variable, *others]

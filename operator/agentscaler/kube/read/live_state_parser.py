@@ -17,11 +17,10 @@ from agentscaler.kube.manifests.owned_objects import (
     DELETION_COST,
     MANAGED_BY,
     SETTINGS_FILE,
-    SETTINGS_GENERATION,
     WORKERS_KEY,
-    fingerprint,
 )
 from agentscaler.kube.manifests.standby import BACKENDS
+from agentscaler.kube.manifests.template_identity import SETTINGS_GENERATION, fingerprint, former_version, version
 from agentscaler.kube.read.live_state import (
     BaseFacts,
     ConfigMapFacts,
@@ -67,9 +66,11 @@ def template_of(template: Body, *, inferred: bool = False, workers: str | None =
     """
     metadata, pod_spec = template.get("metadata") or {}, template.get("spec") or {}
     annotations, containers = metadata.get("annotations") or {}, pod_spec.get("containers") or []
+    variables = frozenset(_workers_variables(containers))
     return Template(
         fingerprint="" if inferred else fingerprint(template),
-        version="" if inferred else _version(annotations, pod_spec, workers),
+        version="" if inferred else version(annotations, pod_spec, None if variables else workers),
+        former_version=former_version(annotations, pod_spec, workers) if workers else "",
         labels=MappingProxyType(dict(metadata.get("labels") or {})),
         annotations=MappingProxyType(dict(annotations)),
         containers=tuple(container["name"] for container in containers),
@@ -83,19 +84,8 @@ def template_of(template: Body, *, inferred: bool = False, workers: str | None =
         gate_args=args_of(pod_spec),
         gate_fields="" if inferred else container_fields(pod_spec),
         restarted_for=integer(annotations.get(SETTINGS_GENERATION)),
-        workers_variables=frozenset(_workers_variables(containers)),
+        workers_variables=variables,
     )
-
-
-def _version(annotations: Body, pod_spec: Body, workers: str | None) -> str:
-    """Hash what the user controls. The operator puts its variable first."""
-
-    def untuned(container: Body) -> Body:
-        env = container.get("env")
-        return {**container, "env": env[1:]} if workers and env and env[0].get("value") == workers else container
-
-    spec = {**pod_spec, "initContainers": None, "containers": list(map(untuned, pod_spec.get("containers") or ()))}
-    return fingerprint([{**annotations, SETTINGS_GENERATION: None}, spec])
 
 
 def _workers_variables(containers: list[Body]) -> Iterator[tuple[str, str, str]]:
@@ -294,7 +284,7 @@ def _has_flipped(condition: Body, status: Body) -> bool:
 
 def _ends(status: Body) -> Iterator[tuple[str, float, str]]:
     """Yield the name of each container that has terminated, with the time and the reason of its last end."""
-    for container in status.get("containerStatuses") or ():
+    for container in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
         for state in (container.get("state") or {}, container.get("lastState") or {}):
             end = state.get("terminated") or {}
             ended_at = unix_seconds(end.get("finishedAt"))

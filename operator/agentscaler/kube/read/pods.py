@@ -8,7 +8,7 @@ from typing import Any, NamedTuple
 
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.paths import PODS
-from agentscaler.kube.manifests.owned_objects import fingerprint
+from agentscaler.kube.manifests.template_identity import fingerprint
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.live_state_parser import (
     DEPLOYMENT_HASH,

@@ -11,7 +11,9 @@ from typing import Final
 from agentscaler.api.agent import agent
 from agentscaler.kube.client.paths import DEPLOYMENTS, Resource
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
+from agentscaler.kube.manifests.template_identity import template_hash
 from agentscaler.kube.watch.selector import Selector
+from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.sidecar.args import NO_ARGS, GateArgs
 
@@ -34,9 +36,11 @@ class Template:
     """A pod template."""
 
     fingerprint: str = ""
-    """`owned_objects.fingerprint` of the template; empty if it was inferred from a pod."""
+    """`template_identity.fingerprint` of the template; empty if it was inferred from a pod."""
     version: str = ""
     """Like the fingerprint, but a restart for new settings or a new gate does not change it."""
+    former_version: str = ""
+    """The version that 0.4.0 stored for this template; empty if that cannot differ."""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     containers: tuple[str, ...] = ()
@@ -194,3 +198,7 @@ class Workload:
     def changing(self) -> bool:
         """Whether pods are starting, unready or being replaced or removed."""
         return self.rolling_out or not self.replicas == self.status_replicas == self.ready
+
+    def is_current(self, record: AgentDeploymentRecord) -> bool:
+        """Return whether a managed Deployment has the spec's template, whichever settings its pods started with."""
+        return self.applied_hash == template_hash(record, self.template.restarted_for, self.workers)

@@ -12,16 +12,9 @@ from functools import partial
 from typing import Final
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, Resource
-from agentscaler.kube.manifests.owned_objects import (
-    ASLEEP,
-    NAME_LABEL,
-    RELEASE,
-    RESTARTED_AT,
-    RESTORED_AT,
-    TEMPLATE_HASH,
-    WORKERS,
-)
+from agentscaler.kube.manifests.owned_objects import ASLEEP, NAME_LABEL, RELEASE, RESTORED_AT, TEMPLATE_HASH
 from agentscaler.kube.manifests.ownership import controller_uid
+from agentscaler.kube.manifests.template_identity import RESTARTED_AT, WORKERS
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.live_state_parser import (
     DEPLOYMENT_HASH,

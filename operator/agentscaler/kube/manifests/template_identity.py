@@ -1,0 +1,87 @@
+"""Says whether a pod template has changed. Pure.
+
+- `fingerprint`: has anyone changed the live template in any way?
+- `version`: do the pods run something else, so that what was learned must be tested again?
+- `template_hash`: does the spec ask for another template than the Deployment has? See `Workload.is_current`.
+- `release_hash`: has the user edited `spec.template` itself?
+
+All of these hashes are stored in clusters, so a change to one of them needs a migration. The template hash covers only
+the user's input. If a new operator injects something different, a workload gets it with the user's next change, so an
+upgrade causes no rollout.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from typing import Any, Final
+
+from agentscaler.api.gate import pod_fields
+from agentscaler.kube.watch.store import AgentDeploymentRecord
+
+SETTINGS_GENERATION: Final = "agentscaler.dev/settings-generation"
+RESTARTED_AT: Final = "agentscaler.dev/restarted-at"
+WORKERS: Final = "agentscaler.dev/workers"
+"""The worker count that the pods have in their environment, with `tuning.workers.variable`."""
+_RESTART_ANNOTATIONS: Final = frozenset({SETTINGS_GENERATION, RESTARTED_AT, WORKERS})
+"""All annotations that the operator writes to a pod template."""
+
+Body = Mapping[str, Any]
+
+
+def fingerprint(value: object) -> str:
+    """Return a hash of a JSON value as 16 hex digits, independent of key order."""
+    canonical = json.dumps(value, sort_keys=True, separators=(",", ":"), ensure_ascii=False)
+    return hashlib.sha256(canonical.encode()).hexdigest()[:16]
+
+
+def template_hash(record: AgentDeploymentRecord, restart_generation: int | None, workers: int | None = None) -> str:
+    """Return a hash of everything in the Deployment that the user controls, except replicas.
+
+    Args:
+        record: An AgentDeployment with a template.
+        restart_generation: Settings generation that the pods were last restarted for; None with Hot delivery.
+        workers: The value of `tuning.workers.variable`, if that is set.
+    """
+    parts = [record.spec_raw.get("template"), record.spec_raw.get("container"), restart_generation]
+    gate = record.spec_raw.get("gate")
+    if gate is not None:
+        parts.append(pod_fields(gate))
+    if variable := workers_env(record, workers):
+        parts.append(variable)
+    return fingerprint(parts)
+
+
+def release_hash(record: AgentDeploymentRecord) -> str:
+    """Return a hash of `spec.template` alone. An edit of the gate during an incident is no release."""
+    return fingerprint(record.spec_raw.get("template"))
+
+
+def workers_env(record: AgentDeploymentRecord, workers: int | None) -> dict[str, str] | None:
+    """Return the entry of `env` for `tuning.workers.variable`, if that is set."""
+    name = ((record.spec_raw.get("tuning") or {}).get("workers") or {}).get("variable")
+    return {"name": name, "value": str(workers)} if name and workers else None
+
+
+def version(annotations: Body, pod_spec: Body, workers: str | None) -> str:
+    """Return a hash of a live template that neither a restart for new settings nor a new gate changes.
+
+    Args:
+        annotations: Those of the template.
+        pod_spec: Its `spec`.
+        workers: The worker count that the operator has written into the first variable of a container, if any.
+    """
+    of_user = {key: value for key, value in annotations.items() if key not in _RESTART_ANNOTATIONS}
+    return former_version(of_user, pod_spec, workers)
+
+
+def former_version(annotations: Body, pod_spec: Body, workers: str | None) -> str:
+    """Return the version that 0.4.0 stored. It includes the annotations that restart an adopted Deployment."""
+
+    def untuned(container: Body) -> Body:
+        env = container.get("env")
+        return {**container, "env": env[1:]} if workers and env and env[0].get("value") == workers else container
+
+    spec = {**pod_spec, "initContainers": None, "containers": list(map(untuned, pod_spec.get("containers") or ()))}
+    return fingerprint([{**annotations, SETTINGS_GENERATION: None}, spec])
