@@ -46,3 +46,25 @@ async def test_oom_kill_counts_although_the_pod_is_ready_again_at_the_next_decis
     await stage.tick(3)
 
     assert (await decide_next(stage))["decision"]["memory"]["pod_limit"]["killed_at"] > 0
+
+
+async def test_oom_killed_gate_is_a_problem_but_says_nothing_about_the_memory_of_runs(stage: Stage) -> None:
+    stage.apply(gate={"port": 8000}, tuning={"intervalSeconds": INTERVAL_SECONDS})
+    await stage.tick()
+    await stage.until_rolled_out()
+    stage.report()
+
+    (pod,) = stage.pods()
+    gate = pod["spec"]["initContainers"][0]["name"]
+    killed = {"terminated": {"exitCode": 137, "reason": "OOMKilled", "finishedAt": rfc3339(stage.now)}}
+    restarted = {**pod["status"]["containerStatuses"][0], "name": gate, "restartCount": 1, "lastState": killed}
+    path = PODS.path(stage.namespace, pod["metadata"]["name"])
+    stage.merge(f"{path}/status", {"status": {"initContainerStatuses": [restarted]}})
+
+    labels = {"namespace": stage.namespace, "name": "one", "problem": "OOMKilled", "detail": gate}
+    for _ in range(4):
+        record = await decide_next(stage)
+        stage.report()
+        assert stage.telemetry.registry.get_sample_value("agentscaler_service_problem", labels) == 1
+        assert not any(each["killed_at"] for each in record["target"]["pods"])
+        assert not record["decision"]["memory"]["pod_limit"]["killed_at"]

@@ -57,7 +57,7 @@ def test_oom_kill_counts_for_ten_minutes_even_if_its_pod_is_gone() -> None:
     )
     at = pod.killed_at["sidecar"]
     state = ControllerState(pod_limit=PodLimit(killed_at=at))
-    made = replace(inputs(seen=live(pods=(pod,))), previous_state=state)
+    made = replace(inputs(seen=live(oom_kills=tuple(pod.killed_at.items()))), previous_state=state)
     assert problems_of(replace(made, now=at + OOM_KILL_SECONDS - 1)) == {
         ("OOMKilled", "sidecar"),
         ("OOMKilled", "agent"),

@@ -49,8 +49,7 @@ def _at_maximum(inputs: Inputs) -> Iterator[ObjectProblem]:
 
 def _oom_kills(inputs: Inputs) -> Iterator[ObjectProblem]:
     # The controller state also remembers a kill whose pod has been replaced since.
-    kills = [(inputs.live.container, inputs.previous_state.pod_limit.killed_at)]
-    kills += [kill for pod in inputs.live.pods for kill in pod.killed_at.items()]
+    kills = [(inputs.live.container, inputs.previous_state.pod_limit.killed_at), *inputs.live.oom_kills]
     for container, at in kills:
         if at and inputs.now - at < OOM_KILL_SECONDS:
             yield ObjectProblem(ProblemKind.OOM_KILLED, container)

@@ -70,7 +70,9 @@ class ForeignWriters:
         if uid in self._seen:
             self._seen[uid] = replace(self._seen[uid], replicas=replicas)
 
-    def conflict(self, uid: str, facts: Workload, now: float, idle_seconds: int = 0) -> ConflictFacts | None:
+    def conflict(
+        self, uid: str, facts: Workload, now: float, idle_seconds: int = 0, *, is_auto: bool = True
+    ) -> ConflictFacts | None:
         """Record the live state, and return a conflict after two foreign writes within the window.
 
         During a conflict the operator does not scale in, and scales out after a backoff that grows with each foreign
@@ -82,6 +84,7 @@ class ForeignWriters:
             now: Unix seconds.
             idle_seconds: The time after which the service sleeps; 0 if it does not. A client that undoes every sleep
                 writes only this often, so it extends the window.
+            is_auto: Whether the operator autoscales, as opposed to applying `spec.replicas`.
         """
         window_seconds = FOREIGN_WINDOW_SECONDS + idle_seconds
         known = self._seen.get(uid)
@@ -104,12 +107,13 @@ class ForeignWriters:
         backoff = BACKOFF_SECONDS * 2 ** (len(known.writers) - 2)
         names = sorted(set(known.writers))
         to_stop = " To stop the service, set spec.replicas of the AgentDeployment to 0." if _UNNAMED in names else ""
+        remedy = "set tuning.replicas.mode to Off" if is_auto else "let it scale the AgentDeployment instead"
         return ConflictFacts(
             Reason.FOREIGN_WRITER,
             f"{' and '.join(names)} {'keeps' if len(names) == 1 else 'keep'} writing spec.replicas of {facts.ref.kind} "
             f"{facts.namespace}/{facts.name}. Until it has stopped for {window_seconds / 60:.0f} minutes, the "
             "operator does not scale in, and scales out only after a backoff. Remove replicas from the manifest that "
-            f"it applies, or set tuning.replicas.mode to Off.{to_stop}",
+            f"it applies, or {remedy}.{to_stop}",
             may_grow=now - known.written_at >= backoff,
         )
 
@@ -185,6 +189,12 @@ def idle_seconds_of(record: AgentDeploymentRecord) -> int:
         return 0
     idle_seconds = (spec.gate.sleep and spec.gate.sleep.idle_seconds) or IDLE_SECONDS
     return idle_seconds if replicas_mode(record) == "Auto" else 0
+
+
+def sets_replicas(record: AgentDeploymentRecord) -> bool:
+    """Return whether the operator would undo a foreign write: it autoscales, or the user has set `spec.replicas`."""
+    state = (record.status.get("memory") or {}).get("core")
+    return replicas_mode(record) == "Auto" or (isinstance(state, Mapping) and bool(state.get("manual_is_law")))
 
 
 def replicas_mode(record: AgentDeploymentRecord) -> str:

@@ -165,6 +165,8 @@ class LiveState:
     pods: tuple[PodFacts, ...] = ()
     pods_known: bool = False
     """Whether `pods` is filled in."""
+    oom_kills: tuple[tuple[str, float], ...] = ()
+    """The `killed_at` of all pods, even if `pods` is not filled in."""
     named_pods: bool = True
     """Whether the names of its pods identify the workload, as they do for a Deployment with a short, unique name."""
     conflict: ConflictFacts | None = None

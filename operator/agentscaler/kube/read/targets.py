@@ -24,7 +24,9 @@ from agentscaler.kube.read.conflicts import (
     ScaleTarget,
     autoscaler_conflict,
     idle_seconds_of,
+    replicas_mode,
     scale_targets,
+    sets_replicas,
     shared_conflict,
     stored_conflict,
 )
@@ -63,6 +65,7 @@ class _Pods:
     """For a workload without a template. It is remembered while there are no pods."""
     has_namesake: bool = False
     """Whether the selector also matches pods of a Rollout with the same name."""
+    oom_kills: tuple[tuple[str, float], ...] = ()
 
 
 @dataclass(slots=True)
@@ -293,6 +296,7 @@ class Targets:
             base=base_file(record, needs.base.read()) if needs.base is not None and base_name(record) else None,
             pods=tracked.pods.pods if show_pods else (),
             pods_known=show_pods,
+            oom_kills=tracked.pods.oom_kills,
             named_pods=named_pods,
             peer_service_version=_version(needs.peer_service.read()) if needs.peer_service is not None else None,
             standby=standby,
@@ -331,6 +335,7 @@ class Targets:
                 mesh=worst_mesh_proxy(found, before.mesh),
                 template=NO_TEMPLATE if known else inferred_template(workload, pods.values, before.template),
                 has_namesake=any((pod.owner_kind, pod.owner_name) == ("Rollout", workload.name) for pod in pods.values),
+                oom_kills=tuple(kill for pod in found for kill in pod.killed_at.items()),
             )
         return (pods,) if replica_sets is None else (pods, replica_sets)
 
@@ -352,10 +357,14 @@ class Targets:
         conflict = self._rival(record, tracked, autoscalers)
         if conflict is None and not autoscalers.loaded:
             conflict = stored_conflict(record)
-        written = (
-            self._writers.conflict(record.uid, workload, now, idle_seconds_of(record)) if workload is not None else None
-        )
-        return conflict or written
+        if conflict is not None or not sets_replicas(record):
+            # These writes are expected. If they counted, they would delay scale-out after the operator takes over.
+            self._writers.forget(record.uid)
+            return conflict
+        if workload is None:
+            return None
+        is_auto = replicas_mode(record) == "Auto"
+        return self._writers.conflict(record.uid, workload, now, idle_seconds_of(record), is_auto=is_auto)
 
     def _rival(
         self, record: AgentDeploymentRecord, tracked: _Tracked, autoscalers: _Autoscalers
