@@ -505,8 +505,8 @@ class Collector:
         if key.delay_seconds:
             await delays.measure(tick.plan, tick.requests, now, patience_seconds)
         else:
-            delays.note(tick.requests, tick.rows[0], now)
-        complete = [each for each in tick.countable(uids) if delays.is_complete(each, at)]
+            delays.note((each for each in tick.requests if not each.overrides), tick.rows[0], now)
+        complete = [each for each in tick.countable(uids) if delays.is_complete(each, key.delay_seconds)]
         return await self._cohorts.read(sides, tick.plan, complete, now=at, patience_seconds=patience_seconds)
 
     def _later(
@@ -537,6 +537,8 @@ class Collector:
             if key.delay_seconds:
                 too_late = (TOO_LATE,) if self._delays[key.server].is_too_long(request) else ()
                 seen = replace(seen, evaluated_at=now, problems=(*too_late, *seen.problems))
+            elif request.overrides:  # Their queries end after `_count`.
+                self._delays[key.server].note([request], {request.key: tick.mapped_sample_times(request)}, now)
             intervals.review(request, seen)
             # An outage of the whole server is not bridged, so that a fallback starts on time.
             if not available:

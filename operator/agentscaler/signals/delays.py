@@ -21,10 +21,10 @@ from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.endpoint import instant
 from agentscaler.signals.evaluation import rows
 from agentscaler.signals.query import templates
-from agentscaler.signals.query.plan import Plan
+from agentscaler.signals.query.plan import Overrides, Plan
 from agentscaler.signals.query.promql import union
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler.signals.side_queries import SideQueries, SideQuery
+from agentscaler.signals.side_queries import SideQueries, SideQuery, Task
 
 LAG_SECONDS: Final = 5
 """A sample that is stored within this time is not late."""
@@ -97,10 +97,10 @@ class IngestionDelays:
         known = self._objects.get(request.key)
         return known is not None and known.seconds > MAX_DELAY_SECONDS
 
-    def is_complete(self, request: SignalRequest, at: float) -> bool:
-        """Return whether no sample is overdue for the evaluation time `at`."""
+    def is_complete(self, request: SignalRequest, delay_seconds: int) -> bool:
+        """Return whether no sample is overdue for a query that is evaluated this much earlier."""
         known = self._objects.get(request.key)
-        return known is None or at - known.due_at <= LAG_SECONDS
+        return known is None or known.overdue_seconds - delay_seconds <= LAG_SECONDS
 
     def note(
         self, requests: Iterable[SignalRequest], found: Mapping[rows.Key, Mapping[str, float]], now: float
@@ -121,22 +121,31 @@ class IngestionDelays:
         self, query_plan: Plan, requests: Sequence[SignalRequest], now: float, patience_seconds: float | None
     ) -> None:
         """Query the sample times of delayed objects. Their other queries cannot show that the delay has ended."""
-        dialect = query_plan.dialect
+        groups: dict[Overrides, list[SignalRequest]] = {}
+        for request in requests:
+            groups.setdefault(request.overrides, []).append(request)
+        started = await asyncio.gather(*(self._ask(query_plan, members, now) for members in groups.values()))
+        if tasks := [task for each in started for task in each]:
+            await asyncio.wait(tasks, timeout=patience_seconds)
+
+    async def _ask(self, query_plan: Plan, requests: Sequence[SignalRequest], now: float) -> list[Task]:
+        dialect, overrides = query_plan.dialect, requests[0].overrides
+        own = query_plan.own.get(overrides)
+        metrics = own.metrics if own and own.error is None else query_plan.preset
 
         def take(namespaces: frozenset[str], response: QueryResponse) -> None:
             its = [each for each in requests if each.namespace in namespaces and not response.partial]
             with suppress(InvalidResponse):
                 self.note(its, rows.parse(response, dialect.server, {each.key: "" for each in its}).values, now)
 
-        items = [each for each in templates.targets(query_plan.preset, dialect, _NOTHING) if each.row in _ROWS]
+        items = [each for each in templates.targets(metrics, dialect, _NOTHING) if each.row in _ROWS]
         if not items:  # The object has changed to a framework without such metrics.
             self.note(requests, {}, now)
-            return
+            return []
         promql, timeout_seconds = union([each.tagged for each in items]), dialect.server.timeout_seconds * TIMEOUT_SHARE
-        subject = ("delays", requests[0].preset, tuple(workload for workload, _ in dialect.pods))
-        query = SideQuery(subject, promql, dialect, timeout_seconds, partial(instant, at=now), take)
-        if tasks := await self._queries.ask(query, (each.namespace for each in requests)):
-            await asyncio.wait(tasks, timeout=patience_seconds)
+        subject = ("delays", requests[0].preset, overrides, tuple(workload for workload, _ in dialect.pods))
+        query = SideQuery(subject, promql, dialect, timeout_seconds, partial(instant, at=now), take, bool(overrides))
+        return await self._queries.ask(query, (each.namespace for each in requests))
 
     def expire(self, before: float) -> None:
         """Drop the objects that have not been measured since a Unix time."""

@@ -11,8 +11,10 @@ from typing import Final
 
 import pytest
 
+from agentscaler.catalog.metrics import counter, gauge
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.delays import TOO_LATE
+from agentscaler.signals.query.request import Override
 from harness import tools
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
@@ -20,19 +22,26 @@ from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 pytestmark = pytest.mark.xdist_group("delays")
 
 INTERVAL: Final = 15
-PASSES: Final = range(0, 420, INTERVAL)
+PASSES: Final = (*range(0, 105, INTERVAL), 360, 375)
 START: Final = NOW - PASSES[-1]
 SERVICES: Final[dict[str, tuple[int, Callable[[float], float]]]] = {
     "prompt": (5, lambda at: at + 4),
     "late": (5, lambda at: at + 20),
     "minute": (5, lambda at: at + 60),
     "single": (1, lambda at: at + 35),
-    "slowing": (5, lambda at: at + (40 if at > 100 else 0)),
+    "mapped": (5, lambda at: at + 40),
+    "slowing": (5, lambda at: at + (40 if at > 15 else 0)),
     "recovering": (5, lambda at: max(at, min(at + 40, 50))),
     "hopeless": (5, lambda at: at + 120),
     "stopped": (5, lambda at: at if at <= 0 else inf),
 }
 """The pods of each service, and when a sample arrives, in seconds since the first pass. A pod ends a run per second."""
+OVERRIDES: Final = {
+    "mapped": (
+        Override("in_flight", gauge("own_inflight_requests")),
+        Override("requests", counter("own_requests_total")),
+    )
+}
 
 
 @dataclass
@@ -46,7 +55,7 @@ def samples(name: str) -> list[tuple[float, str]]:
     (pods, arrival), stage = SERVICES[name], Stage()
     stage.step_seconds = INTERVAL
     for number in range(pods):
-        pod, first = pod_name(name, number=number), 700 - 3 * number
+        pod, first = pod_name(name, number=number), 600 - 3 * number
         labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
         stage.gauge("up", 1, labels, first=first)
         stage.gauge("agent_inflight_requests", 6, labels, first=first)
@@ -55,20 +64,26 @@ def samples(name: str) -> list[tuple[float, str]]:
         stage.counter("agent_cohort_log_speed_squares_total", 4, labels, first=first)
         for metric, rate in (("cohort_runs", 1), ("cohort_log_speed", 2), ("open_run_seconds", 6)):
             stage.counter(f"agent_{metric}_total", rate, labels | {"concurrency": "6"}, first=first)
-    return [(arrival(float(line.split()[-1]) - START), line) for line in stage.text.splitlines()[:-1]]
+    text = stage.text.replace("agent_", "own_") if name == "mapped" else stage.text
+    return [(arrival(float(line.split()[-1]) - START), line) for line in text.splitlines()[:-1]]
 
 
 async def watch(prometheus: Prometheus) -> dict[str, Seen]:
     lines = [line for name in SERVICES for line in samples(name)]
     signals, seen = collector(prometheus.url, scrape_interval_seconds=INTERVAL), {name: Seen() for name in SERVICES}
-    requests = [request(name, uid=name, required=frozenset({SignalName.IN_FLIGHT})) for name in SERVICES]
+    requests = [
+        request(name, uid=name, required=frozenset({SignalName.IN_FLIGHT}), overrides=OVERRIDES.get(name, ()))
+        for name in SERVICES
+    ]
     try:
         for before, at in pairwise((-inf, *PASSES)):
             prometheus.backfill("\n".join([*(line for arrival, line in lines if before < arrival <= at), "# EOF\n"]))
             for name, observation in (await signals.collect(requests, START + at, with_cohort=SERVICES)).items():
                 seen[name].passes.append(observation)
         for name, each in seen.items():
-            each.runs_by_pod = await signals.pods_in_flight("main", "generic", "agents", name, NOW)
+            each.runs_by_pod = await signals.pods_in_flight(
+                "main", "generic", "agents", name, NOW, OVERRIDES.get(name, ())
+            )
     finally:
         await signals.close()
     return seen
@@ -92,7 +107,7 @@ def test_every_run_counts_once(seen: dict[str, Seen], name: str) -> None:
     assert sum(level.run_seconds for each in passes for level in each.calls) == 6 * runs
 
 
-@pytest.mark.parametrize("name", ["late", "minute", "single"])
+@pytest.mark.parametrize("name", ["late", "minute", "single", "mapped"])
 def test_load_is_exact_from_the_third_pass(seen: dict[str, Seen], name: str) -> None:
     pods = SERVICES[name][0]
     for each in seen[name].passes[2:]:
@@ -114,5 +129,5 @@ def test_delay_above_a_minute_is_reported(seen: dict[str, Seen]) -> None:
 
 def test_end_of_scraping_is_no_delay(seen: dict[str, Seen]) -> None:
     passes = seen["stopped"].passes
-    assert {each.signal(SignalName.IN_FLIGHT).health for each in passes[4:16]} == {Health.STALE}
+    assert {each.signal(SignalName.IN_FLIGHT).health for each in passes[4:7]} == {Health.STALE}
     assert not any(TOO_LATE in each.problems for each in passes)

@@ -74,6 +74,14 @@ class Tick:
             each for each in self.requests if each.uid in uids and COPIES not in rows[each.namespace, each.workload]
         ]
 
+    def mapped_sample_times(self, request: SignalRequest) -> Mapping[str, float]:
+        """Return the rows `oldest` and `newest` of an object with overrides, from its own load metric if it has one."""
+        own = self.rows[self.plan.own[request.overrides].scope][request.key]
+        for source in ("in_flight", "requests"):
+            if f"oldest:{source}" in own and f"newest:{source}" in own:
+                return {row: own[f"{row}:{source}"] for row in ("oldest", "newest")}
+        return self.rows[0][request.key]
+
     def has_failed(self, request: SignalRequest) -> bool:
         """Return whether a query failed that covers an object."""
         return any(isinstance(why, QueryError) for _, why in self._faults_of(request))
