@@ -14,6 +14,9 @@ from typing import Any
 import urllib3
 from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.connectionpool import HTTPConnectionPool, HTTPSConnectionPool
+from urllib3.util import create_urllib3_context, resolve_cert_reqs
+
+from agentscaler.kube.client.tls import verify_like_kubectl
 
 _sending = threading.local()
 
@@ -47,7 +50,12 @@ class _Plain(_Checked, HTTPConnection):
 
 
 class _Secure(_Checked, HTTPSConnection):
-    pass
+    def connect(self) -> None:
+        # urllib3 loads the certificate files into the context, so threads cannot share one.
+        self.ssl_context = verify_like_kubectl(create_urllib3_context(cert_reqs=resolve_cert_reqs(self.cert_reqs)))
+        if not (self.ca_certs or self.ca_cert_data):
+            self.ssl_context.load_default_certs()
+        super().connect()
 
 
 class _PlainPool(HTTPConnectionPool):

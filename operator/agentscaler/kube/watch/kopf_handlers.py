@@ -21,6 +21,7 @@ from kubernetes.client.rest import is_socks_proxy_url
 from kubernetes.config import ConfigException
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
+from agentscaler.kube.client.tls import verify_like_kubectl
 from agentscaler.kube.watch.kopf_session import MIN_PAGE_OBJECTS, Session
 from agentscaler.kube.watch.store import Store
 
@@ -70,7 +71,7 @@ class Login(kopf.ConnectionInfo):
 
     def as_ssl_context(self) -> ssl.SSLContext:
         """Return a context that requests and verifies `tls_server_name`, whichever host it connects to."""
-        context = super().as_ssl_context()
+        context = verify_like_kubectl(super().as_ssl_context())
         if self.tls_server_name:
             wrap, name = context.wrap_bio, self.tls_server_name
 
