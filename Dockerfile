@@ -30,6 +30,9 @@ FROM ${BASE}
 RUN python3 -m venv --without-pip /opt/agentscaler && \
     rm -rf /usr/bin/pip* /usr/lib/python3/dist-packages/* /usr/lib/python3*/ensurepip /usr/share/python-wheels \
       /usr/local/bin/pip* /usr/local/lib/python3*/site-packages/* /usr/local/lib/python3*/ensurepip
+# The official images have no bytecode for the standard library, which would double the gate's startup time.
+RUN python3 -m compileall -q -f -j 2 -x '/(idlelib|lib2to3|test|tkinter|turtledemo)/' --invalidation-mode unchecked-hash \
+      "$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
 COPY --from=build /opt/agentscaler/lib /opt/agentscaler/lib
 COPY --from=build /opt/agentscaler/bin/agentscaler /opt/agentscaler/bin/
 ENV PATH=/opt/agentscaler/bin:$PATH PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1

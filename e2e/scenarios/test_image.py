@@ -29,6 +29,10 @@ print(json.dumps({
     "writable": [place for place in ("/", "/tmp", "/opt", sys.prefix) if os.access(place, os.W_OK)],
 }))
 """
+BYTECODE_SCRIPT = """
+import asyncio, ssl, json
+print(*(open(each.__spec__.cached, "rb").read()[4] for each in (asyncio, ssl, json)))
+"""
 
 
 def run(cluster: KindCluster, image: str, *arguments: str, program: str = "", user: str = "") -> str:
@@ -64,6 +68,11 @@ def test_operator_image_runs_the_cli_of_this_version(cluster: KindCluster) -> No
     assert yaml.safe_load(run(cluster, image, "crds")) == crd.render()
     labels = json.loads(cluster.engine.docker("image", "inspect", "--format", "{{json .Config.Labels}}", image).stdout)
     assert labels["org.opencontainers.image.version"] == VERSION
+
+
+def test_operator_image_compiles_the_standard_library_itself(cluster: KindCluster) -> None:
+    """The flag 1 means unchecked-hash. Bytecode that a substitute base image brings along has the flag 0."""
+    assert run(cluster, IMAGES[0], "-c", BYTECODE_SCRIPT, program="python").split() == ["1"] * 3
 
 
 def test_agent_image_can_run_each_of_its_programs(cluster: KindCluster) -> None:
