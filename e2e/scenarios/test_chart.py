@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
 
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/agentdeployments.agentscaler.dev"
-PLACEHOLDERS = {"http://PROMETHEUS:9090": PROMETHEUS_URL, "--set image.repository=REGISTRY/agentscaler ": ""}
+PLACEHOLDERS = {"PROMETHEUS_URL": PROMETHEUS_URL, "--set image.repository=REGISTRY/agentscaler ": ""}
 """The README's placeholders and their replacements. The node already has the image."""
 FIRST = "assistant"
 """The name of the README's first AgentDeployment."""

@@ -43,7 +43,7 @@ def test_keda_scales_a_chart_while_the_operator_tunes_workers(cluster: KindClust
         cluster.load_images(*images.values())
     keda.install(cluster, images)
     operator.install(cluster)
-    text = "---\n".join(blocks("docs/how-to/keep-keda.md", "yaml")).replace("http://PROMETHEUS:9090", PROMETHEUS_URL)
+    text = "---\n".join(blocks("docs/how-to/keep-keda.md", "yaml")).replace("PROMETHEUS_URL", PROMETHEUS_URL)
     agd, scaled = yaml.safe_load_all(text.replace("researcher", NAME).replace('"agents"', f'"{namespace}"'))
     agd["spec"]["gate"] = SMALL_GATE
     agd["spec"]["tuning"]["replicas"]["max"] = scaled["spec"]["maxReplicaCount"] = 2

@@ -255,7 +255,8 @@ class Reason(StrEnum):
     `spec.gate`."""
     NOT_SCRAPED = "NotScraped"
     """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars. Set
-    `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them. If one exists, check that its
+    `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them. For kube-prometheus-stack, also
+    set `agents.podMonitor.labels.release` to its release name. If a job exists, check that its
     selectors and relabel rules keep the namespace."""
     NO_GATE = "NoGate"
     """On `MetricsAvailable`, `Delivered` and `Ready` (False). `spec.gate` is set, but the adopted Deployment has no

@@ -24,7 +24,7 @@ def extra(module: str) -> ModuleType:
         if package not in PACKAGES:
             raise
         raise CliError(
-            f"{package} is not installed. This command needs the simulate extra: run pip install '.[simulate]' in a "
-            "clone of the repository.",
+            f"{package} is not installed. This command needs the simulate extra: "
+            "run pipx install --force '.[simulate]' in a clone of the repository.",
             exit_code=2,
         ) from error

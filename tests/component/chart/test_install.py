@@ -59,6 +59,7 @@ def test_install_upgrade_rollback_uninstall(helm: Helm, bare: ControlPlane, spac
     output = helm.install(*WAIT, namespace=namespace)
     assert f"helm test {RELEASE}" in output
     assert "No Prometheus server" not in output
+    assert "its Helm release: agents.podMonitor.labels.release\n" in output
     assert bare.get(DEPLOYMENTS.path(namespace, RELEASE))["status"]["readyReplicas"] == 1
     bare.apply(agent(namespace))
     before = bare.get(AGENT_DEPLOYMENTS.path(namespace, "researcher"))["metadata"]

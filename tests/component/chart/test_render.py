@@ -16,6 +16,7 @@ from agentscaler.kube.client.permissions import LEASE_RULE, RULES
 from agentscaler.operator_settings import MAX_SHARDS, load
 from agentscaler.signals.client.servers import Server
 from tests.support.chart.helm import CHART, RELEASE, VERSIONS, Helm, Json, kinds, of, operator_config
+from tests.support.docs_examples import EXAMPLES
 
 pytestmark = pytest.mark.xdist_group("servers")
 
@@ -377,3 +378,10 @@ def test_operator_loads_the_defaults_for_generated_objects(helm: Helm, tmp_path:
     config.write_text(of(helm.template({"generated": generated}), "ConfigMap")["data"]["operator.yaml"])
     loaded = load(config, {}, {}).generated.model_dump(by_alias=True, exclude_defaults=True)
     assert loaded == generated | {"gateResources": {"limits": {"cpu": "1"}}}
+
+
+def test_documented_values_label_everything_that_kube_prometheus_stack_selects(helm: Helm) -> None:
+    (text,) = (each for each in EXAMPLES.values() if "release: kube-prometheus-stack" in each)
+    selected = [each for each in helm.template(yaml.safe_load(text)) if each["apiVersion"].startswith("monitoring.")]
+    assert sorted(each["kind"] for each in selected) == ["PodMonitor", "PodMonitor", "PrometheusRule"]
+    assert {each["metadata"]["labels"].get("release") for each in selected} == {"kube-prometheus-stack"}

@@ -200,6 +200,7 @@ async def test_unscraped_gates_are_reported_with_the_remedy(stage: Stage, promet
     stage.start()
     stage.apply(template=with_a_port(), gate={}, tuning={"intervalSeconds": 5})
     await stage.until(lambda: stage.condition("MetricsAvailable").get("reason") == "NotScraped", "NotScraped")
+    assert "agents.podMonitor.labels.release" in stage.condition("MetricsAvailable")["message"]
     assert "agents.podMonitor.enabled" in stage.condition("MetricsAvailable")["message"]
     await signals.close()
 

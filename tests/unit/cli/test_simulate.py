@@ -296,7 +296,7 @@ def test_missing_package_error_names_the_extra(load: Path, package: str) -> None
     )
     assert done.returncode == 2
     assert f"{package} is not installed" in done.stderr
-    assert "pip install '.[simulate]'" in done.stderr
+    assert "pipx install --force '.[simulate]'" in done.stderr
     assert len(done.stderr.splitlines()) == 1
 
 

@@ -17,7 +17,8 @@ NOT_SCRAPED: Final = (
     str(Reason.NOT_SCRAPED),
     (
         "Prometheus is not scraping the gate sidecars. Set agents.podMonitor.enabled=true in the Helm chart, "
-        "or add a scrape job. If one exists, check that its selectors and relabel rules keep this namespace."
+        "or add a scrape job. For kube-prometheus-stack, also set agents.podMonitor.labels.release to the name of its "
+        "Helm release. If a job exists, check that its selectors and relabel rules keep this namespace."
     ),
 )
 HISTORY_LENGTH: Final = 20

@@ -96,7 +96,7 @@ def _settle_proxy(configuration: client.Configuration) -> None:
     if is_socks_proxy_url(configuration.proxy) and find_spec("socks") is None:  # type: ignore[no-untyped-call]  # untyped library
         raise config.ConfigException(
             f"The SOCKS proxy {_without_user(configuration.proxy)} for the API server requires PySocks. "
-            "Run `pip install PySocks`, or use an HTTP proxy."
+            "Run `pipx inject agentscaler PySocks`, or use an HTTP proxy."
         )
     parts = urlsplit(configuration.proxy)
     if parts.username is not None:  # urllib3 reads proxy credentials only from headers
