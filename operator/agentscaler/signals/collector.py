@@ -150,7 +150,7 @@ class Collector:
         self._intervals = {
             name: ScrapeIntervals(each, self._sides[name], presets, clock) for name, each in self._endpoints.items()
         }
-        self._delays = {name: IngestionDelays(self._sides[name], each.of) for name, each in self._intervals.items()}
+        self._delays = {name: IngestionDelays(self._sides[name], each.gap_of) for name, each in self._intervals.items()}
         self._groups: dict[_GroupKey, _Group] = {}
         self._batches = batches.Batches()
         self._cohorts = CohortReader()

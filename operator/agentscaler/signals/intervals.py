@@ -85,6 +85,10 @@ class ScrapeIntervals:
         """Return the interval, in seconds, from which an object's rate windows and staleness limit follow."""
         return self._endpoint.server.scrape_interval_seconds or _rounded(self._measured(request))
 
+    def gap_of(self, request: SignalRequest) -> int:
+        """Return the seconds within which an object's next sample is due, even above the supported maximum."""
+        return max(self.of(request), round(self._measured(request) or 0))
+
     def of_containers(self, namespace: str) -> int:
         """Return the interval of the kubelet's container metrics, which come from a separate job."""
         known = self._kubelet.get(namespace)

@@ -65,7 +65,7 @@ def test_more_pods_than_calls_is_reported() -> None:
 
 
 def test_workers_variable_is_no_rollout() -> None:
-    tuned = record(owned(gate=ONE.spec_raw["gate"], tuning={"workers": {"variable": "JOBS"}}))
+    tuned = record(owned(gate=ONE.spec_raw["gate"], tuning={"workers": {"variable": "JOBS", "initial": 3}}))
     written = template_hash(tuned, None, 3)
     live = facts(4, applied_hash=written, written_hash=written, workers=3)
     assert calls_of_a_pod(case_of(tuned, LiveState(workload=live)), 4) == 10
