@@ -319,6 +319,22 @@ async def partial_outage(stage):
     return {"failed": stage.failed, "sent": stage.received["bad before"], "beside": beside[1] - 5, "alone": alone}
 
 
+async def waves(stage):
+    async def answer(_, prompt):
+        fails = prompt.startswith("bad") or (stage.now < 270 and stage.now % 90 >= 40)
+        return 502 if fails else await asyncio.sleep(1, 200)
+
+    await stage.start(answer)
+    await asyncio.gather(*(stage.run(str(n), 3 * n) for n in range(90)))
+    sent = stage.received.total()
+    _, beside = await asyncio.gather(
+        asyncio.gather(*(stage.run(f"good {n}", 3 * n) for n in range(20))),
+        stage.timed(asyncio.gather(stage.run("bad 1"), stage.run("bad 2"))),
+    )
+    alone = [(await stage.timed(stage.run("bad")))[1] for _ in range(3)]
+    return {"failed": stage.failed, "sent": sent, "beside": beside[1], "alone": alone}
+
+
 async def play(scene):
     """Return what a scene observed, and the log of its holds."""
     random.seed(0)
@@ -333,6 +349,6 @@ if __name__ == "__main__":
     logging.getLogger().setLevel(logging.ERROR)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
-    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage)
+    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage, waves)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

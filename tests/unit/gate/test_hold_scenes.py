@@ -149,3 +149,13 @@ def test_a_prompt_that_always_fails_still_fails_soon(seen):
     assert seen["partial_outage"]["sent"] == 3, "without a sign of an outage, only the SDK repeats it"
     assert seen["partial_outage"]["alone"] < 15
     assert seen["partial_outage"]["beside"] < 40
+
+
+def test_waves_of_502_fail_no_run_although_the_breaker_opens_late(seen):
+    assert [each for each in seen["waves"]["failed"] if not each.startswith("bad")] == []
+    assert seen["waves"]["sent"] < 4 * 90, "the retry budget paces the held calls"
+
+
+def test_prompts_that_always_get_502_are_not_taken_for_an_outage(seen):
+    assert max(seen["waves"]["alone"]) < 30
+    assert seen["waves"]["beside"] < 60

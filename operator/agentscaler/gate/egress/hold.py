@@ -96,12 +96,14 @@ class _Call:
     Attributes:
         spent_by: Why its hold is over, if it is. Further attempts are sent as without a gate.
         futile_by: Why only the hold could save its run, whose client leaves and may send the run again.
+        fails_with_others: Whether it has failed beside a failing call of another run.
     """
 
     arrived_at: float
     spent_by: Enum | None = None
     futile_by: HoldEnd | None = None
     held_seconds: float = 0.0
+    fails_with_others: bool = False
 
 
 class Holds:
@@ -298,6 +300,7 @@ class Hold:
             self._kind.throttled(now, self._throttled)
             self._throttled += 1
         self._overtaken += self._route.worked_at > self._failed_at
+        self.call.fails_with_others |= self._route.failed_calls > 1 and self._route.calls > 1
         if status in _AMBIGUOUS and self.is_repeatable:
             self._holds.suspects[self._identity()] = None
         self._status, self._failed_at = status, now
@@ -340,12 +343,16 @@ class Hold:
         if status is None:
             return self.applies and (self.body.whole or self.body.can_be_sent)
         # Without a sign of an outage, other server errors are probably about the call itself.
-        is_outage = status == 503 or self._was_open or (status in _AMBIGUOUS and self._seems_transient(now))
+        is_outage = status == 503 or self._was_open or (status in _AMBIGUOUS and self._seems_transient(status, now))
         is_refusal = is_outage and now - max(self._sent_at, self.body.sent_at) < REFUSAL_SECONDS
         return self.is_repeatable and self.body.whole and (status in (429, 529) or is_refusal)
 
-    def _seems_transient(self, now: float) -> bool:
-        """Return whether a 500 or 502 is worth a retry, because one has recently cured such a failure."""
+    def _seems_transient(self, status: int, now: float) -> bool:
+        """Return whether a 500 or 502 is worth a retry, because there is a sign of a total or a partial outage."""
+        # A 500 needs the breaker's stronger evidence, because a batch of bad prompts gets that status too.
+        is_common = status == 502 and self.call.fails_with_others and self._route.failed_calls > 1
+        if is_common and self._retries >= FREE_RETRIES:  # the SDK's spaced retries outlast a blip with fewer calls
+            return True
         # Only the success of other calls would end the hold of a prompt that always fails.
         ends_soon = self._turn.failures <= FREE_RETRIES or self._overtaken > 0
         return ends_soon and now - self.health.cured_at < CURED_SECONDS
