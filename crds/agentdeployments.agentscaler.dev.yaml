@@ -1274,8 +1274,8 @@ spec:
                               bound.'
                       waitDurationInOpenStateSeconds:
                         description: How long the agent's own breaker rejects calls before it allows trial calls. A gate sends
-                          a trial call after a tenth of this time, and at least every 5 seconds. The operator does not tune
-                          it, so min and max only limit the initial value.
+                          a trial call after a tenth of this time, and at least every 5 seconds. While the provider fails,
+                          the operator sets an agent's own breaker to min. It does not tune a gate's wait.
                         type: object
                         x-kubernetes-validations:
                         - fieldPath: .min

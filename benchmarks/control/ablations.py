@@ -163,13 +163,6 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation(
             "holding capacity while runs fail", {"estimators.objectives.budget_burns": Returns(False)}, (x.RATE_LIMIT,)
         ),
-        Ablation(
-            "breaker tuning, against its initial values",
-            {"tune_breaker": False},
-            (x.TOTAL_OUTAGE, x.PARTIAL_OUTAGE, x.HALF_OUTAGE),
-        ),
-        Ablation("tightening the breaker", {"sizing.breaker._tightened": Argument(1)}, (x.TOTAL_OUTAGE, x.HALF_OUTAGE)),
-        Ablation("the breaker's hysteresis", {"estimators.provider.HYSTERESIS": 0.0}, (x.HALF_OUTAGE,)),
     ),
     "Cache": (
         Ablation("cache tuning, against a fixed 256 MiB", {"tune_cache": False}, (x.TIGHT_CACHE, x.ROOMY_CACHE)),

@@ -179,7 +179,6 @@ CPU_LIMIT = Exercise(
 
 _TWO_HOURS = Profile(steady(4, 2 * HOUR))
 TOTAL_OUTAGE = Exercise("total-outage", "all calls fail for 30 minutes, 4 runs/s, 8 workers", _TWO_HOURS, _outage(1.0))
-HALF_OUTAGE = Exercise("half-outage", "50 % of calls fail for 15 minutes, 4 runs/s", Profile(steady(4)), _outage(0.5))
 PARTIAL_OUTAGE = Exercise(
     "partial-outage", "30 % of calls fail for 15 minutes, 4 runs/s", Profile(steady(4)), _outage(0.3)
 )

@@ -103,7 +103,7 @@ def test_outage_and_rate_limit_tune_the_breaker_without_scaling_and_recover(
         late = provider.wasted_calls("failing", LATE_SECONDS)
         moved = breaker(seen.written[-1].settings)
         print(f"outage: {early} failed calls, then {late}; breaker {first} -> {moved}")
-        assert moved[0] < first[0] or moved[1] > first[1]
+        assert (first, moved) == ((60, 5), (80, 5))
         assert late < early
 
         provider.set_mode("rate_limited", requests_per_second=THROTTLED_RATE)

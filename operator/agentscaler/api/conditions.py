@@ -432,10 +432,10 @@ class Reason(StrEnum):
     `spec.gate.maxConcurrentCalls`."""
     UPSTREAM_FAILING = "UpstreamFailing"
     """On decisions. Calls to the model provider are failing, and the operator adjusted the circuit breaker. A gate's
-    breaker opens sooner. The agent's own opens sooner if most calls fail, and later otherwise. Check the provider."""
+    breaker opens sooner. The agent's own opens later and for a shorter time. Check the provider."""
     UPSTREAM_RECOVERED = "UpstreamRecovered"
-    """On decisions. The model provider has been healthy for two minutes, or 15 with `spec.gate.providers`, and the
-    operator reset the circuit breaker to its initial values."""
+    """On decisions. The model provider has been healthy for 15 minutes, and the operator reset the circuit breaker to
+    its initial values."""
     MORE_PODS_THAN_CALLS = "MorePodsThanCalls"
     """On `ScalingLimited` (True). There are more pods than `spec.gate.maxConcurrentCalls`. Each pod may always make one
     call, so the total can exceed the limit. Lower `spec.tuning.replicas.max` or raise the limit."""

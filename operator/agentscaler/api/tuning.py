@@ -211,8 +211,8 @@ class CircuitBreaker(Model):
     """Failure rate at which the breaker opens."""
     wait_duration_in_open_state_seconds: WaitRange | None = None
     """How long the agent's own breaker rejects calls before it allows trial calls. A gate sends a trial call after a
-    tenth of this time, and at least every 5 seconds. The operator does not tune it, so min and max only limit the
-    initial value."""
+    tenth of this time, and at least every 5 seconds. While the provider fails, the operator sets an agent's own
+    breaker to min. It does not tune a gate's wait."""
 
 
 class Tuning(Model):

@@ -86,29 +86,18 @@ class TestPartialOutage:
         loop.ticks(24, **BUSY, **CALLS, upstream_5xx_rate=40.0 * failing_share)
         return loop, before
 
-    def test_breaker_opens_late_while_most_calls_succeed(self) -> None:
-        loop, _ = self.begun(0.3)
-        assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 80
-        loop, _ = self.begun(0.8)
-        assert loop.decisions[-1].settings.breaker.failure_rate_threshold_percent == 30
-
     def test_early_breaker_trip_does_not_make_a_full_outage_look_partial(self) -> None:
         """A few failures pass the breaker in the first seconds. Then it is open, and almost no calls are made."""
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
-        thresholds = [
-            loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.breaker.failure_rate_threshold_percent or 0
-        ]
+        replicas = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
+        hanging = BUSY | {"in_flight": 20.0 * replicas, "in_flight_max": 20.0, "breaker_state": 2.0}
         for seconds in range(5, 120, 5):
-            before = 40.0 * max(1.0 - seconds / 60.0, 0.0)
             failing = 4.0 if seconds < 60 else 1.0
-            decision = loop.tick(
-                **BUSY, upstream_call_rate=before + failing, upstream_5xx_rate=failing, breaker_state=2.0
-            )
-            thresholds.append(decision.settings.breaker.failure_rate_threshold_percent or 0)
-        assert thresholds == sorted(thresholds, reverse=True)
-        assert thresholds[-1] < thresholds[0]
+            calls = 40.0 * max(1.0 - seconds / 60.0, 0.0) + failing
+            rates = {"request_rate_60": calls, "upstream_call_rate": calls, "upstream_5xx_rate": failing}
+            assert loop.tick(**hanging | rates).settings.replicas == replicas
 
-    @pytest.mark.parametrize(("failing_share", "factor"), [(0.3, 4), (0.8, 1)])
+    @pytest.mark.parametrize(("failing_share", "factor"), [(0.3, 4), (0.45, 4), (0.8, 1)])
     def test_replicas_grow_up_to_fourfold_while_most_calls_succeed(self, failing_share: float, factor: int) -> None:
         loop, before = self.begun(failing_share)
         hanging = BUSY | {"in_flight": 20.0 * before, "in_flight_max": 20.0}
@@ -117,11 +106,11 @@ class TestPartialOutage:
         assert decision.diagnosis is Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == factor * before
 
-    @pytest.mark.parametrize(("refused", "threshold"), [(0.5, 50), (10.0, 30)])
-    def test_one_open_breaker_does_not_tighten_the_others(self, refused: float, threshold: int) -> None:
+    @pytest.mark.parametrize(("refused", "threshold"), [(0.5, 50), (20.0, 80)])
+    def test_one_open_breaker_does_not_change_the_others(self, refused: float, threshold: int) -> None:
         loop = Loop()
         loop.ticks(60, **BUSY, upstream_call_rate=40.0)
-        degraded = BUSY | CALLS | {"upstream_5xx_rate": 8.0, "breaker_state": 2.0, "rejected_breaker_rate": refused}
+        degraded = BUSY | CALLS | {"upstream_5xx_rate": 1.0, "breaker_state": 2.0, "rejected_breaker_rate": refused}
         assert loop.ticks(4, **degraded).settings.breaker.failure_rate_threshold_percent == threshold
 
     def test_pods_added_for_hanging_calls_stay_through_a_lull(self) -> None:
@@ -184,13 +173,11 @@ class TestAfterAnOutage:
                 loop.tick(**BUSY, **CALLS, upstream_5xx_rate=12.0 * (1.0 - seconds / 60.0))
 
 
-def test_a_stale_half_open_breaker_does_not_tighten_all_others() -> None:
+def test_a_stale_half_open_breaker_does_not_change_all_others() -> None:
     loop = Loop()
     loop.ticks(40)
-    for _ in range(20):
-        settings = loop.ticks(2, upstream_call_rate=10.0, upstream_5xx_rate=0.6, breaker_state=1.0).settings
-        assert settings.breaker.failure_rate_threshold_percent == 50
-        loop.ticks(2, upstream_call_rate=10.0, upstream_5xx_rate=0.4, breaker_state=1.0)
+    decision = loop.ticks(40, upstream_call_rate=10.0, upstream_5xx_rate=0.4, breaker_state=1.0)
+    assert decision.settings.breaker.failure_rate_threshold_percent == 50
 
 
 def test_grown_runs_lower_workers_and_add_pods() -> None:

@@ -89,7 +89,7 @@ def test_unknown_cache_size_does_not_count_as_excess_memory(health: Health, most
     assert loop.tick(**(held | {"cache_bytes": health})).settings.cache == before.cache
 
 
-def test_tightened_breaker_recovers_after_status_was_lost() -> None:
+def test_tuned_breaker_recovers_after_status_was_lost() -> None:
     loop = Loop()
     start = loop.ticks(40).settings.breaker
     applied = loop.ticks(60, upstream_5xx_rate=2.0).settings

@@ -81,7 +81,7 @@ class TestUnknown:
 
 
 class TestDependency:
-    def test_outage_holds_replicas_and_tightens_the_breaker(self) -> None:
+    def test_outage_holds_replicas_and_tunes_the_breaker(self) -> None:
         loop = Loop()
         loop.ticks(40)
         before = loop.target.replicas
@@ -89,33 +89,27 @@ class TestDependency:
         decision = loop.ticks(20, in_flight=8.0, queue_depth=20.0, **down)
         assert decision.diagnosis is Diagnosis.DEPENDENCY_BOUND
         assert decision.settings.replicas == before
-        assert decision.settings.breaker.failure_rate_threshold_percent == 30, "three of ten calls"
-        assert decision.settings.breaker.wait_duration_in_open_state_seconds == 30
-        assert decision.settings.breaker.permitted_calls_in_half_open_state == 1, (
-            "one call is enough to detect recovery"
-        )
-        decision = loop.ticks(4, in_flight=8.0, upstream_5xx_rate=1.0, upstream_429_rate=3.0, breaker_state=2.0)
-        assert decision.settings.breaker.permitted_calls_in_half_open_state == 3, "one lucky call must not close it"
+        assert decision.settings.breaker == Breaker(80, 5, 60, 10, 1)
 
     def test_a_long_outage_does_not_delay_the_recovery(self) -> None:
         loop = Loop()
         loop.ticks(40)
         breaker = loop.ticks(300, upstream_timeout_rate=2.0, breaker_state=2.0).settings.breaker
-        assert breaker.wait_duration_in_open_state_seconds == 30
+        assert breaker.wait_duration_in_open_state_seconds == 5
 
-    def test_breaker_resets_after_two_healthy_minutes(self) -> None:
+    def test_breaker_resets_after_15_healthy_minutes(self) -> None:
         loop = Loop()
         started = loop.ticks(40).settings.breaker
         loop.ticks(40, upstream_5xx_rate=2.0)
-        assert loop.ticks(20).settings.breaker != started
+        assert loop.ticks(175).settings.breaker != started
         assert loop.ticks(10).settings.breaker == started
 
     def test_intermittent_failures_change_the_breaker_once(self) -> None:
         loop = Loop()
         loop.ticks(40)
-        tight = loop.ticks(30, upstream_5xx_rate=4.0).settings.breaker
+        tuned = loop.ticks(30, upstream_5xx_rate=4.0).settings.breaker
         for _ in range(3):
-            assert loop.ticks(18).settings.breaker == tight
+            assert loop.ticks(18).settings.breaker == tuned
             loop.ticks(30, upstream_5xx_rate=4.0)
 
     def test_breaker_from_an_older_version_is_not_rewritten(self) -> None:
@@ -134,10 +128,10 @@ class TestDependency:
         loop = Loop()
         loop.ticks(40)
         loop.ticks(40, upstream_5xx_rate=2.0, breaker_state=2.0)
-        tight = loop.ticks(4).settings.breaker
+        tuned = loop.ticks(4).settings.breaker
         for _ in range(60):
-            assert loop.tick(blind()).settings.breaker == tight
-        assert loop.ticks(20).settings.breaker == tight
+            assert loop.tick(blind()).settings.breaker == tuned
+        assert loop.ticks(175).settings.breaker == tuned
         assert loop.ticks(10).settings.breaker.failure_rate_threshold_percent == 50
 
     def test_breaker_does_not_flap_when_half_of_the_calls_fail(self) -> None:

@@ -1,4 +1,4 @@
-"""The cache and a gate's breaker follow the situation and the user's edits."""
+"""The cache and the breaker follow the situation and the user's edits."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ def policy(gate=GATE, **tuning):
     return policy_of({"spec": spec | ({"gate": gate} if gate else {})})
 
 
-def test_a_gates_breaker_stays_tight_between_waves_and_is_reset_after_them():
-    loop = Loop(policy())
+@pytest.mark.parametrize(("gate", "tuned"), [(GATE, "20%, 30s, 1 trial"), (None, "80%, 5s, 1 trial")])
+def test_a_breaker_keeps_its_tuned_values_between_waves_and_is_reset_after_them(gate, tuned):
+    loop = Loop(policy(gate))
     loop.tick()
     for share in (0.25, 0.6, 1.0, 0.6, 0.3, 0.1, *[0.0] * 20) * 3:
-        decision = loop.tick(seconds=15, upstream_5xx_rate=4 * share)
-        assert decision.settings.breaker.failure_rate_threshold_percent == 20
-    assert loop.ticks(11, seconds=60).settings.breaker.failure_rate_threshold_percent == 50
+        assert str(loop.tick(seconds=15, upstream_5xx_rate=4 * share).settings.breaker) == tuned
+    assert str(loop.ticks(11, seconds=60).settings.breaker) == "50%, 30s, 1 trial"
 
 
 def test_a_cache_grows_before_its_first_hit():

@@ -8,19 +8,19 @@ from agentscaler.core.model.state import RECENT_SECONDS, ControllerState
 from agentscaler.core.model.values import replace
 
 DEGRADED_SHARE, DOWN_SHARE = 0.05, 0.5
-"""Shares of failed calls. From the first, the measured load is unreliable. From the second, breakers are tuned to open
-sooner."""
+"""Shares of failed calls. From the first, the measured load is unreliable. From the second, it stays so however long
+the failures last."""
 MIN_CALLS, MIN_FAILURES = 10, 3
 """Fewer calls, or fewer failures per minute, are no evidence of an outage. The first is also the breaker's minimum
 number of calls, which is low enough for its window to fill at an agent's call rate."""
 REJECTED_SHARE = 0.25
 """Share of runs that open breakers must reject to indicate a provider outage, so that the breaker of one pod does not
-tighten those of all others."""
+change those of all others."""
 WAITING_SHARE = 0.1
 """Share of the time in which gates must hold runs back for a provider, so that their queue does not count as load."""
-HYSTERESIS = 0.1
-"""Distance from one half that the share of failed calls needs to switch the breaker between opening early and late. It
-prevents flapping when about half of the calls fail."""
+PARTIAL_SHARE, LENIENT_PARTIAL_SHARE = 0.4, 0.6
+"""Shares of failed calls below which an outage is partial. The second applies to a breaker at its highest threshold,
+which stays closed when half of the calls fail, so that the runs still need pods."""
 OPEN = 2
 """The value of `agent_breaker_state` for an open breaker."""
 _FAILURES = (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE)
@@ -114,7 +114,6 @@ def most_calls_succeed(ctx: DecisionContext) -> bool:
     if since is None or ctx.now - since < min_seconds or is_throttled(ctx):
         return False
     threshold = ctx.policy.breaker.failure_rate_threshold_percent
-    mild = threshold is not None and ctx.current.breaker.failure_rate_threshold_percent == threshold.max
-    return failure_shares(ctx)[0] * max(RATE_SECONDS / (ctx.now - since), 1.0) < DOWN_SHARE + (
-        HYSTERESIS if mild else -HYSTERESIS
-    )
+    is_lenient = threshold is not None and ctx.current.breaker.failure_rate_threshold_percent == threshold.max
+    failing = failure_shares(ctx)[0] * max(RATE_SECONDS / (ctx.now - since), 1.0)
+    return failing < (LENIENT_PARTIAL_SHARE if is_lenient and not breakers_reject(ctx, RATE_SECONDS) else PARTIAL_SHARE)
