@@ -147,8 +147,8 @@ def _watch(ctx: DecisionContext, objective: Objective, target: float) -> Miss | 
     # In the first window after a change, the signal is still mixed with the runs before it.
     is_new = ctx.now - miss.changed_at <= ctx.policy.window_seconds
     mean = window if is_new else merged(ctx, miss.measured, window)
-    # One lucky window does not end a clear miss.
-    if mean.value <= target and not (miss.is_clear and ctx.now - miss.seen_at < ctx.policy.window_seconds):
+    may_be_luck = miss.is_clear and is_new and is_settled(ctx)  # one good window, and no step that explains it
+    if mean.value <= target and not may_be_luck:
         return None
     return replace(miss, measured=mean, is_clear=miss.is_clear or is_above(mean, target))
 
