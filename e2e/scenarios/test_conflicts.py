@@ -42,12 +42,17 @@ def test_hpa_on_the_target_is_reported_and_not_overridden_until_it_is_deleted(
 ) -> None:
     name = "contested"
     selector = f"agentscaler.dev/name={name}"
+
+    def replicas_in_status() -> int | None:
+        return cluster.agent_deployment(namespace, name).get("status", {}).get("replicas")
+
     cluster.apply(workload.in_namespace(namespace, sized(name, "Auto")))
     wait_pods(cluster, namespace, selector, 1)
     with Timeline(cluster, namespace, name) as seen:
         wait(lambda: seen.sizes, "the first replica count")
-        rival = hpa("rival", "Deployment", name, 3, "apps/v1")
-        cluster.apply(workload.in_namespace(namespace, rival))
+        for replicas in (3, 2, 3):
+            cluster.apply(workload.in_namespace(namespace, hpa("rival", "Deployment", name, replicas, "apps/v1")))
+            wait(lambda count=replicas: replicas_in_status() == count, f"the operator to see the HPA's {replicas} pods")
 
         def conflict() -> dict[str, Any]:
             found = condition(cluster, namespace, name, "Conflict")
@@ -61,13 +66,13 @@ def test_hpa_on_the_target_is_reported_and_not_overridden_until_it_is_deleted(
         change(cluster, namespace, name, {"tuning": {"replicas": {"min": 4}}})
         wait_decided(cluster, namespace, name)
         wait(lambda: seen.replicas == 3, "the HPA's replica count")
-        assert seen.replicas_between(0, time.time()) == [1, 3]
+        assert seen.replicas_between(0, time.time()) == [1, 3, 2, 3]
 
         type_in(cluster, f"kubectl delete hpa rival --namespace {namespace}")
         wait_pods(cluster, namespace, selector, 4)
         wait(lambda: condition(cluster, namespace, name, "Conflict").get("status") == "False", "no conflict")
         wait(lambda: seen.replicas == 4, "the operator's replica count")
-        assert seen.replicas_between(0, time.time()) == [1, 3, 4]
+        assert seen.replicas_between(0, time.time()) == [1, 3, 2, 3, 4]
 
 
 @side_by_side
