@@ -117,7 +117,9 @@ def test_input_tokens(request_line: str, usage: str, tokens: int) -> None:
 
 
 @pytest.mark.parametrize("size", [1, 7, 1000])
-@pytest.mark.parametrize("end", [b"response.completed", b"response.failed", b"response.incomplete", b"error"])
+@pytest.mark.parametrize(
+    "end", [b"response.completed", b"response.failed", b"response.incomplete", b"response.error", b"error"]
+)
 def test_each_response_on_a_socket_is_tracked_until_it_ends(size: int, end: bytes) -> None:
     changes = []
 

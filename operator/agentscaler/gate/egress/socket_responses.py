@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, ExitStack
 from typing import Final
 
 # If generated text mentions an event, its quotes are escaped, so it does not match.
-_EVENT: Final = re.compile(rb'"type"\s*:\s*"(?:response\.(?:(created)|completed|failed|incomplete)|error)"')
+_EVENT: Final = re.compile(rb'"type"\s*:\s*"(?:response\.(?:(created)|completed|failed|incomplete|error)|error)"')
 _MAX_MATCH_BYTES: Final = 64
 
 
