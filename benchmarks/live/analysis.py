@@ -48,6 +48,7 @@ class Burst:
 class Figures:
     bursts: tuple[Burst, ...]
     pod_minutes: float
+    pod_minutes_since_outage: float
     peak_pods: int
     runs: Outcome
     quick_calls: Outcome
@@ -62,9 +63,11 @@ def figures(plan: Plan, runs: Sequence[Run], samples: Sequence[Sample], quick_ca
     """Compute the figures from the runs and samples of one arm."""
     planned = [each for each in samples if each.second <= plan.seconds]
     first = next(iter(plan.bursts), Span(math.inf, math.inf))
+    outage_start = next((span.start for phase, span in plan.spans() if phase.name == "outage"), plan.seconds)
     return Figures(
         bursts=tuple(_burst(span, runs, planned) for span in plan.bursts),
         pod_minutes=_pod_seconds(samples, Span(0, plan.seconds)) / 60,
+        pod_minutes_since_outage=_pod_seconds(samples, Span(outage_start, plan.seconds)) / 60,
         peak_pods=max((each.pods for each in planned), default=0),
         runs=_outcome(runs),
         quick_calls=_outcome(quick_calls),

@@ -127,9 +127,10 @@ FULL = Plan(
         _constant("idle", MAX_RUN_SECONDS, 0),
     )
 )
+# A new service gets extra pods until its capacity is known. The first phase keeps them apart from those of the outage.
 OUTAGE = Plan(
     (
-        _constant("steady", 60, BASE),
+        _constant("steady", 360, BASE),
         Phase("outage", 30, BASE, BASE, provider_status=429),
         Phase("outage", 30, BASE, BASE, provider_status=503),
         _constant("steady", 60, BASE),

@@ -15,6 +15,7 @@ from benchmarks.live.recording import Recording, Setup
 P95_TARGETS = {THREADS: (1.25, 1.0), ASYNC: (1.05, 1.05)}
 """The highest acceptable ratio to KEDA in the first and in the second burst."""
 POD_MINUTES_TARGETS = {THREADS: 0.75, ASYNC: 0.9}
+OUTAGE_POD_MINUTES_TARGET = 1.5
 LOST_RUNS_TARGET = 0.25
 OVERLOAD_P95_TARGET = 1.25
 BOTH_FAIL = (
@@ -132,6 +133,13 @@ def _rows(agent: Agent) -> list[Row | P95Row]:
             Row("Failed runs", lambda f: f.runs.failed, relation="ratio", target=LOST_RUNS_TARGET),
             Row("p95", lambda f: f.runs.p95_seconds, "{:.1f} s", "ratio"),
             Row("Pod-minutes", lambda f: f.pod_minutes, "{:.1f}", "ratio"),
+            Row(
+                "Pod-minutes since the outage began",
+                lambda f: f.pod_minutes_since_outage,
+                "{:.1f}",
+                "ratio",
+                OUTAGE_POD_MINUTES_TARGET,
+            ),
             Row("Most pods", lambda f: f.peak_pods),
         ]
     return [

@@ -176,6 +176,12 @@ def test_the_outage_is_judged_by_the_lost_runs(lost, ratio):
     assert row(text, "Failed runs") == ["4", str(lost), ratio, "at most 0.25 x"]
 
 
+def test_pods_that_are_gone_before_the_outage_do_not_count_for_it():
+    load = Plan((Phase("steady", 140, 1, 1), Phase("outage", 60, 1, 1, provider_status=503)))
+    figures = analysis.figures(load, [], samples(lambda second: 4 if second < 100 else 2))
+    assert (figures.pod_minutes, figures.pod_minutes_since_outage) == (10, 2)
+
+
 def test_the_plot_has_a_line_for_each_arm_in_each_panel_and_one_for_the_cpu():
     lines = ET.fromstring(plot.svg(healthy())).findall(".//{*}polyline")
     assert len(lines) == 4 * len(plot.PANELS) + 1
