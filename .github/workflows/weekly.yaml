@@ -34,6 +34,7 @@ jobs:
           - target: e2e-upgrade
           - target: e2e-capacity
           - target: e2e-leak
+          - target: e2e-tuning
           - target: e2e-fair
           - target: e2e-objectives
           - target: e2e-drain

@@ -29,7 +29,7 @@ from aiohttp import web
 
 from e2e.agents import chat
 
-ModeName = Literal["healthy", "slow", "failing", "rate_limited", "outage"]
+ModeName = Literal["healthy", "slow", "failing", "rate_limited", "outage", "bad_gateway"]
 FAIL_SECONDS = 1.0  # before the time scale; a failure is fast compared with a response
 HANG_SECONDS = 600.0  # far longer than any client's timeout
 SLOW_FACTOR_MAX = 1_000.0
@@ -43,7 +43,7 @@ class Mode:
     Attributes:
         mode: `healthy` responds normally. `slow` takes slow_factor times as long. `failing` fails error_share of the
             calls, half with a fast 500 and half by never responding. `rate_limited` returns 429 immediately above
-            requests_per_second. `outage` fails every call with a fast 503.
+            requests_per_second. `outage` fails every call with a fast 503, and `bad_gateway` with a fast 502.
         error_share: Share of calls that fail in mode `failing`, from 0 to 1.
         slow_factor: Factor on the response time in mode `slow`.
         requests_per_second: The rate limit in mode `rate_limited`, with a burst of one second's worth.
@@ -170,9 +170,9 @@ class Upstream:
         if mode.mode == "rate_limited" and not self._bucket.take():
             retry_after = str(max(1, round(1 / mode.requests_per_second)))
             return self._fail(mode, "429", 429, {"Retry-After": retry_after})
-        if mode.mode == "outage":
+        if mode.mode in ("outage", "bad_gateway"):
             await asyncio.sleep(self._fail_seconds)
-            return self._fail(mode, "5xx", 503)
+            return self._fail(mode, "5xx", 503 if mode.mode == "outage" else 502)
         if mode.mode == "failing" and self._random.random() < mode.error_share:
             if self._random.random() < 0.5:
                 await asyncio.sleep(self._fail_seconds)
