@@ -335,6 +335,16 @@ async def waves(stage):
     return {"failed": stage.failed, "sent": sent, "beside": beside[1], "alone": alone}
 
 
+async def uncounted_retries(stage):
+    async def answer(*_):
+        return await asyncio.sleep(0.1, 502 if stage.now < 20 else 200)
+
+    await stage.start(answer)
+    return await asyncio.gather(
+        *(stage.call(each, retries=2, headers={"x-stainless-retry-count": ""}) for each in "ab")
+    )
+
+
 async def play(scene):
     """Return what a scene observed, and the log of its holds."""
     random.seed(0)
@@ -349,6 +359,6 @@ if __name__ == "__main__":
     logging.getLogger().setLevel(logging.ERROR)
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
-    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage, waves)
+    scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage, waves, uncounted_retries)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

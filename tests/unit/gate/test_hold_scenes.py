@@ -159,3 +159,7 @@ def test_waves_of_502_fail_no_run_although_the_breaker_opens_late(seen):
 def test_prompts_that_always_get_502_are_not_taken_for_an_outage(seen):
     assert max(seen["waves"]["alone"]) < 30
     assert seen["waves"]["beside"] < 60
+
+
+def test_a_wave_of_502_is_held_for_a_client_that_does_not_number_its_retries(seen):
+    assert seen["uncounted_retries"] == [200, 200]

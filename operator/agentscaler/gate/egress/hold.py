@@ -351,7 +351,8 @@ class Hold:
         """Return whether a 500 or 502 is worth a retry, because there is a sign of a total or a partial outage."""
         # A 500 needs the breaker's stronger evidence, because a batch of bad prompts gets that status too.
         is_common = status == 502 and self.call.fails_with_others and self._route.failed_calls > 1
-        if is_common and self._retries >= FREE_RETRIES:  # the SDK's spaced retries outlast a blip with fewer calls
+        has_retries_left = self.timeout.sdk_may_retry or 0 < self._retries < FREE_RETRIES
+        if is_common and not has_retries_left:  # the SDK's spaced retries outlast a blip with fewer calls
             return True
         # Only the success of other calls would end the hold of a prompt that always fails.
         ends_soon = self._turn.failures <= FREE_RETRIES or self._overtaken > 0

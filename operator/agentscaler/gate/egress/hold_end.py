@@ -26,7 +26,7 @@ class HoldEnd(Enum):
     CLIENT_LEFT = "The client of the run has left, and may send the run again."
     CLIENT_TIMEOUT = "The run could no longer finish before its client gives up."
 
-    NOT_REPEATABLE = "The provider may have processed the call, or the gate could not buffer its body."
+    NOT_REPEATABLE = "The call may have been processed or have caused the error, or its body was not buffered."
     RETRY_FORBIDDEN = "The provider has asked not to retry the call."
     FAILS_ALONE = "The call keeps failing while other calls succeed."
 
