@@ -14,7 +14,6 @@ import signal
 import sys
 import threading
 import time
-from contextlib import suppress
 from pathlib import Path
 from subprocess import CalledProcessError
 from types import FrameType
@@ -34,6 +33,7 @@ from demo.stage import Stage, stage
 from demo.view import View
 from demo.watch import follow, follow_operator
 from harness import tools
+from harness.process import tolerated
 
 STEP_SECONDS = 0.5
 LOAD_WINDOW_SECONDS = 15.0
@@ -142,7 +142,7 @@ def _run_phase(
         progress.phase, progress.phase_left_seconds = phase.name, max(0.0, phase.seconds - elapsed)
         progress.left_seconds = left - min(elapsed, phase.seconds)
         progress.done_share = 1 - progress.left_seconds / total
-        with suppress(requests.RequestException):
+        with tolerated(requests.RequestException):
             observed.load = parts.load.stats(time.time() - LOAD_WINDOW_SECONDS, late_seconds=late_seconds)
         time.sleep(STEP_SECONDS)
         reached = goal is None or is_reached(phase, observed, began, time.time())

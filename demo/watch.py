@@ -8,7 +8,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
 from typing import Any
 
 import requests
@@ -27,6 +26,7 @@ from demo.observed import (
 from demo.plan import NAMESPACE
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
+from harness.process import tolerated
 
 POLL_SECONDS = 1.0
 RECORDS_POLL_SECONDS = 2.0
@@ -50,7 +50,7 @@ class Follower:
             while not self._stop.is_set():
                 began = time.monotonic()
                 # Either the component recovers, or the demo detects its exit elsewhere.
-                with suppress(requests.RequestException, ValueError, KeyError):
+                with tolerated(requests.RequestException, ValueError, KeyError):
                     part()
                 self._stop.wait(max(0.0, began + seconds - time.monotonic()))
 
@@ -66,7 +66,7 @@ class Follower:
                         on_change(time.time(), body)
                         if self._stop.is_set():
                             return
-                except (requests.RequestException, ValueError):
+                except requests.RequestException:  # the demo reports it if the API server has exited
                     self._stop.wait(0.5)
 
         self._start(run)

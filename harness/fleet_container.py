@@ -15,7 +15,7 @@ import aiohttp
 from harness.fleet_api import KubeApi
 from harness.fleet_pod import Container, Get, Hook, Places
 from harness.fleet_status import Exit, timestamp
-from harness.process import Process
+from harness.process import POLL_SECONDS, Process
 
 REFRESH_SECONDS = 60.0
 BACK_OFF_SECONDS = 1.0
@@ -87,17 +87,16 @@ class ContainerRunner:
     async def keep_running(self, deleted: asyncio.Event) -> None:
         """Start the process, and restart it whenever it exits."""
         while True:
-            async with self._host.starting:
-                if deleted.is_set():
-                    return
-                kills = self.oom_kills
-                await asyncio.to_thread(self.process.start)
-                self._host.totals["started"] += 1
-                hook = asyncio.create_task(self._post_start())
-                await first(_SLOWEST_START_SECONDS, self.started.wait(), self.end(), deleted.wait())
-            try:
+            async with asyncio.TaskGroup() as hooks:
+                async with self._host.starting:
+                    if deleted.is_set():
+                        return
+                    kills = self.oom_kills
+                    await asyncio.to_thread(self.process.start)
+                    self._host.totals["started"] += 1
+                    hook = hooks.create_task(self._post_start())
+                    await first(_SLOWEST_START_SECONDS, self.started.wait(), self.end(), deleted.wait())
                 await first(None, self.end(), deleted.wait())
-            finally:
                 hook.cancel()
             if deleted.is_set():
                 return
@@ -164,25 +163,18 @@ class ContainerRunner:
 
 
 async def _exit(process: Process) -> None:
-    """Wait for the process to exit, using a pidfd instead of polling."""
-    if not process.alive:
-        return
-    loop = asyncio.get_running_loop()
-    ended = asyncio.Event()
-    descriptor = os.pidfd_open(process.pid)
-    loop.add_reader(descriptor, ended.set)
-    try:
-        await ended.wait()
-    finally:
-        loop.remove_reader(descriptor)
-        os.close(descriptor)
+    """Wait for the process to exit. It polls, because portable builds of Python lack `os.pidfd_open`."""
+    while process.alive:  # noqa: ASYNC110
+        await asyncio.sleep(POLL_SECONDS)
 
 
 async def first(timeout_seconds: float | None, *awaitables: Awaitable[Any]) -> None:
-    """Wait for the first of these to finish or for the timeout, and cancel the rest."""
+    """Wait for the first of these to finish or for the timeout, and cancel the rest. If it failed, raise its error."""
     tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
     try:
-        await asyncio.wait(tasks, timeout=timeout_seconds, return_when=asyncio.FIRST_COMPLETED)
+        done, _ = await asyncio.wait(tasks, timeout=timeout_seconds, return_when=asyncio.FIRST_COMPLETED)
     finally:
         for task in tasks:
             task.cancel()
+    for task in done:
+        task.result()

@@ -81,16 +81,17 @@ class Runner:
 
     async def run(self) -> None:
         """Run the pod from its first mount until it is marked as drained. Cancellation kills its processes."""
-        helpers = [asyncio.create_task(self._report_forever())]
         try:
-            if await self._mount():
-                helpers += [asyncio.create_task(each.probe_forever()) for each in self.containers]
-                helpers += [asyncio.create_task(self._refresh_forever())]
-                await self._keep_running()
-                await self._drain()
+            async with asyncio.TaskGroup() as tasks:
+                helpers = [tasks.create_task(self._report_forever())]
+                if await self._mount():
+                    helpers += [tasks.create_task(each.probe_forever()) for each in self.containers]
+                    helpers += [tasks.create_task(self._refresh_forever())]
+                    await self._keep_running()
+                    await self._drain()
+                for helper in helpers:
+                    helper.cancel()
         finally:
-            for helper in helpers:
-                helper.cancel()
             for each in self.containers:
                 each.process.kill()
             shutil.rmtree(self._directory, ignore_errors=True)

@@ -133,14 +133,12 @@ class Generator:
         """Send requests until the duration is over, then wait for the responses."""
         connector = aiohttp.TCPConnector(limit=0, force_close=not self._keep_connections)
         timeout = aiohttp.ClientTimeout(total=self._timeout_seconds)
-        async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
+        async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session, asyncio.TaskGroup() as tasks:
             await self._refresh(session)
-            refresher = asyncio.create_task(self._refresh_forever(session))
-            try:
-                async with asyncio.TaskGroup() as requests:
-                    await self._send(session, requests)
-            finally:
-                refresher.cancel()
+            refresher = tasks.create_task(self._refresh_forever(session))
+            async with asyncio.TaskGroup() as requests:
+                await self._send(session, requests)
+            refresher.cancel()
 
     async def _send(self, session: aiohttp.ClientSession, requests: asyncio.TaskGroup) -> None:
         start = due = time.monotonic()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import os
 import random
 import signal
@@ -10,12 +11,14 @@ import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import cache
 from typing import TYPE_CHECKING, Literal, TypeVar
 
 import requests
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
     from pathlib import Path
 
 T = TypeVar("T")
@@ -159,17 +162,21 @@ class Process:
             TimeoutError: The timeout expired. A note contains the end of the log.
         """
 
+        unanswered = ""
+
         def holds() -> bool:
+            nonlocal unanswered
             self.check()
             try:
                 return bool(condition())
-            except requests.RequestException:
+            except requests.RequestException as error:
+                unanswered = f"The last request that failed: {error}\n"
                 return False
 
         try:
             wait_until(holds, timeout_seconds, what)
         except TimeoutError as error:
-            error.add_note(self.tail())
+            error.add_note(unanswered + self.tail())
             raise
 
     def start_serving(self, url: str, what: str, timeout_seconds: float = START_SECONDS) -> None:
@@ -212,6 +219,20 @@ def serves(url: str) -> bool:
     with requests.Session() as http:
         http.trust_env = False  # no proxy for 127.0.0.1
         return http.get(url, timeout=_PROBE_SECONDS).ok
+
+
+@contextmanager
+def tolerated(*kinds: type[Exception]) -> Iterator[None]:
+    """Continue after these errors, in a loop that tries again. Log each one once, because it may explain a timeout."""
+    try:
+        yield
+    except kinds as error:
+        _log_once(f"{type(error).__name__}: {error}")
+
+
+@cache
+def _log_once(error: str) -> None:
+    logging.getLogger(__name__).warning("Trying again after %s", error)
 
 
 def wait_until(

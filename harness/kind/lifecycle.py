@@ -61,7 +61,8 @@ def kind_cluster(name: str | None = None, *, agents: bool = True, worker: bool =
             mark.truncate(0)
             holds = True
             config = _with_worker(registry.kind_config, directory) if worker else registry.kind_config
-            stack.enter_context(_created(engine, name, node, ("--config", str(config)) if config else ()))
+            options = ("--config", str(config)) if config else ()
+            stack.enter_context(_created(engine, name, node, options, directory / "kind.kubeconfig"))
         built = building.result()
         cluster = KindCluster(name, engine, registry, built, directory)
         if worker:
@@ -109,10 +110,11 @@ def _mark_directory() -> Path:
 
 
 @contextmanager
-def _created(engine: Engine, name: str, image: str, options: tuple[str, ...]) -> Iterator[None]:
+def _created(engine: Engine, name: str, image: str, options: tuple[str, ...], kubeconfig: Path) -> Iterator[None]:
+    """Create a cluster. kind writes to `kubeconfig` instead of the user's, and creates a lock file next to it."""
     removal = f'{tools.ensure("kind")["kind"]} delete cluster --name "$1"; docker network rm {NETWORK}'
     with stage("delete leftovers of an earlier cluster"):
-        _remove(engine, name)
+        _remove(engine, name, kubeconfig)
     watcher = None
     try:
         variables = " ".join(f"{key}='{value}'" for key, value in engine.environment.items())
@@ -120,30 +122,18 @@ def _created(engine: Engine, name: str, image: str, options: tuple[str, ...]) ->
         with stage("kind create cluster"):
             bridge = ("--driver", "bridge", *engine.network_options)
             engine.docker("network", "create", *bridge, NETWORK, check=False)  # it may exist for another cluster
-            kind(
-                engine,
-                "create",
-                "cluster",
-                "--name",
-                name,
-                "--image",
-                image,
-                "--wait",
-                "180s",
-                *options,
-                "--kubeconfig",
-                "/dev/null",
-            )
+            options = ("--image", image, "--wait", "180s", "--kubeconfig", str(kubeconfig), *options)
+            kind(engine, "create", "cluster", "--name", name, *options)
         yield
     finally:
         with stage("kind delete cluster"):
-            _remove(engine, name)
+            _remove(engine, name, kubeconfig)
         if watcher is not None:
             watcher.communicate()
 
 
-def _remove(engine: Engine, name: str) -> None:
-    kind(engine, "delete", "cluster", "--name", name, "--kubeconfig", "/dev/null")
+def _remove(engine: Engine, name: str, kubeconfig: Path) -> None:
+    kind(engine, "delete", "cluster", "--name", name, "--kubeconfig", str(kubeconfig))
     engine.docker("network", "rm", NETWORK, check=False)
     if engine.owned:
         # Newer images are the cache for the next build.

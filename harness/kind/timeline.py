@@ -9,13 +9,13 @@ import json
 import re
 import threading
 import time
-from contextlib import suppress
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, NamedTuple, Self
 
 import requests
 
 from harness.kind.workload import PORT
+from harness.process import tolerated
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -152,7 +152,7 @@ class Timeline:
 
     def _follow(self, path: str, name: str, on_change: Callable[[dict[str, Any]], None]) -> None:
         while not self._stop.is_set():
-            with suppress(requests.RequestException, ValueError):
+            with tolerated(requests.RequestException, ValueError):
                 for body in self._changes(path, name):
                     if self._stop.is_set():
                         return
@@ -181,7 +181,7 @@ class Timeline:
 
     def _follow_agents(self) -> None:
         while not self._stop.wait(AGENT_POLL_SECONDS):
-            with suppress(requests.RequestException, KeyError):
+            with tolerated(requests.RequestException, KeyError):
                 for pod in self._cluster.ready_pods_of(self._namespace, self._name):
                     self._read_agent(pod["metadata"]["name"])
 

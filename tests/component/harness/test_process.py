@@ -161,7 +161,9 @@ def test_a_process_that_never_serves_shows_its_log(tmp_path: Path) -> None:
     with pytest.raises(TimeoutError, match="the warmth") as raised:
         process.start_serving(f"http://127.0.0.1:{free_port()}", "the warmth", 0.2)
     process.kill()
-    assert raised.value.__notes__ == ["still warming up"]
+    cause, log = raised.value.__notes__[0].splitlines()
+    assert "Connection refused" in cause
+    assert log == "still warming up"
 
 
 def test_timeout_names_the_awaited_condition() -> None:
