@@ -8,7 +8,7 @@ from pathlib import Path
 
 from agentscaler.cli.cluster import CliError
 from agentscaler.cli.simulation_extra import extra
-from demo.plan import Script
+from demo.plan import PHASES, SHORT_PHASES, Script
 
 
 @dataclass(frozen=True)
@@ -38,12 +38,13 @@ def options(environment: Mapping[str, str]) -> Options:
     if column and not trace:
         raise CliError("COLUMN selects a column of a trace file. Set TRACE=file too.", exit_code=2)
     operator_on = environment.get("OPERATOR", "on") != "off"
+    phases = SHORT_PHASES if environment.get("FULL", "") in {"", "0"} else PHASES
     return Options(
         operator_on=operator_on,
         keep_running=environment.get("KEEP", "") not in {"", "0"},
         json=environment.get("JSON") or None,
         report=report,
-        script=extra("demo.replay").load(trace, column or None) if trace else Script(),
+        script=extra("demo.replay").load(trace, column or None) if trace else Script(phases),
     )
 
 

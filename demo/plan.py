@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Any
@@ -117,6 +117,10 @@ PHASES = (
         "recovery", 15, 1, ((0, Event.PROVIDER_RECOVERS),), provider_outage=True, goal=Goal.RUNS_SUCCEED, backlog=True
     ),
 )
+"""The phases of `make demo FULL=1`."""
+_SHORT_SECONDS = {"quiet": 15, "busy": 15, "spike x4": 15, "peak": 10, "outage": 10, "recovery": 15}
+SHORT_PHASES = tuple(replace(each, seconds=_SHORT_SECONDS[each.name]) for each in PHASES if each.name in _SHORT_SECONDS)
+"""The phases of `make demo`. They move all four settings, and end soon after their goals."""
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ import hashlib
 import shutil
 import subprocess
 import sys
+from importlib.util import find_spec
 from pathlib import Path
 
 from harness.families import cache_directory
@@ -31,10 +32,18 @@ def ensure(name: str, *locks: Path) -> Path:
         if not complete.exists():
             print(f"environments: installing {name} from PyPI", file=sys.stderr, flush=True)
             shutil.rmtree(directory, ignore_errors=True)
-            subprocess.run([sys.executable, "-m", "venv", directory], check=True)
-            pip = (directory / "bin" / "pip", "install", "--quiet", "--disable-pip-version-check")
+            pip = (*_create(directory), "install", "--quiet", "--disable-pip-version-check")
             for lock in locks:
                 arguments = ("--no-deps", "--require-hashes", "--only-binary", ":all:", "--requirement", lock)
                 subprocess.run([*pip, *arguments], check=True)
             complete.touch()
     return directory / "bin" / "python"
+
+
+def _create(directory: Path) -> tuple[str | Path, ...]:
+    """Create an environment, and return its pip command. Installing pip takes seconds, so prefer an existing one."""
+    if find_spec("pip"):
+        subprocess.run([sys.executable, "-m", "venv", "--without-pip", directory], check=True)
+        return (sys.executable, "-m", "pip", "--python", directory)
+    subprocess.run([sys.executable, "-m", "venv", directory], check=True)
+    return (directory / "bin" / "pip",)

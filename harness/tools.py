@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import fcntl
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -71,10 +72,13 @@ def ensure(*names: str, pinned: bool = False) -> dict[str, Path]:
     if all(path.exists() for path in binaries.values()):
         return binaries
     with _lock():
-        for name, path in binaries.items():
-            if (package := packages.get(name)) and not path.exists():
-                builder.say(f"downloading {package.name} {package.version} from {package.channel}")
-                prebuilt.install(package, path.parent)
+        absent = {
+            path.parent: packages[name] for name, path in binaries.items() if name in packages and not path.exists()
+        }
+        for package in absent.values():
+            builder.say(f"downloading {package.name} {package.version} from {package.channel}")
+        with ThreadPoolExecutor() as downloads:
+            list(downloads.map(prebuilt.install, absent.values(), absent))
         if missing := [name for name, path in binaries.items() if not path.exists()]:
             builder.build(missing)
     return binaries

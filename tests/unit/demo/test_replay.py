@@ -12,7 +12,7 @@ from demo.judge import Span
 from demo.numbers import numbers
 from demo.observed import Observations
 from demo.options import options
-from demo.plan import PHASES, QUIET_RATE, Phase, Script
+from demo.plan import PHASES, QUIET_RATE, Goal, Phase, Script
 from demo.replay import LEAD_IN, PEAK_RATE, Curve, load, script
 
 HOUR = 3600
@@ -131,7 +131,8 @@ def test_missing_trace_and_unwritable_report_are_rejected(tmp_path: Path) -> Non
 
 
 def test_demo_plays_the_scripted_phases_by_default() -> None:
-    assert options({}).script == Script(PHASES)
+    assert options({"FULL": "1"}).script == Script(PHASES)
+    assert {phase.goal for phase in options({}).script.phases} == {None, *Goal} - {Goal.SCALED_IN}
     assert options({"OPERATOR": "off", "KEEP": "0", "TRACE": "", "REPORT": ""}).operator_on is False
 
 
