@@ -2,7 +2,9 @@
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
-READY := $(VENV)/.ready-$(shell cksum requirements/dev.lock pyproject.toml clients/python/pyproject.toml | cksum | cut -d' ' -f1)
+DEV_LOCKS := requirements/dev.lock requirements/newest.lock
+READY := $(VENV)/.ready-$(shell cksum $(DEV_LOCKS) pyproject.toml clients/python/pyproject.toml | cksum | cut -d' ' -f1)
+DEMO_READY := $(READY)-demo
 DOCS_VENV := $(VENV)-docs
 DOCS_READY := $(DOCS_VENV)/.ready-$(shell cksum requirements/docs.lock | cut -d' ' -f1)
 AUDIT_VENV := $(VENV)-audit
@@ -41,14 +43,19 @@ help: ## Show this list
 setup: $(READY) ## Create the virtual environment from the lock file
 
 # A lock file is complete. Without --no-deps, pip before 23.3 ignores the pin of a package that is required with an extra.
-INSTALL_LOCK = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements/dev.lock
+INSTALL_LOCKS = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes $(LOCKS:%=-r %)
+
+$(READY): LOCKS := $(DEV_LOCKS)
+$(READY): PROJECTS := . clients/python
+$(DEMO_READY): LOCKS := requirements/operator.lock requirements/build.lock
+$(DEMO_READY): PROJECTS := .
 
 # An existing environment gets the packages that it lacks. If that fails, it is created again.
-$(READY):
+$(READY) $(DEMO_READY):
 	@sh harness/machine.sh "$(PYTHON)" setup
-	@$(INSTALL_LOCK) >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCK); }
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation -e . -e clients/python
-	@touch $@
+	@$(INSTALL_LOCKS) >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCKS); }
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(PROJECTS:%=-e %)
+	@touch $@ $(DEMO_READY)
 
 linux:
 	@sh harness/machine.sh "$(PYTHON)" $(if $(filter test,$(MAKECMDGOALS)),test,run)
@@ -56,7 +63,8 @@ linux:
 tools: linux setup ## Download or compile the programs that the tests need (once; FULL=1 adds the compiled ones)
 	$(BIN)/python -m harness tools $(if $(FULL),--full)
 
-demo: linux setup ## Run the demo without a cluster (KEEP=1 leaves it running, OPERATOR=off runs without the operator, REPORT=file.html writes plots, TRACE=file replays a load)
+# Plots and traces need the simulator's packages.
+demo: linux $(if $(REPORT)$(TRACE),setup,$(DEMO_READY)) ## Run the demo without a cluster (FULL=1 adds a loss of metrics and a scale-in, KEEP=1 leaves it running, OPERATOR=off runs without the operator, REPORT=file.html writes plots, TRACE=file replays a load)
 	$(BIN)/python -m demo
 
 test-fast: setup ## Run the tests that need no program, process or compilation
@@ -174,6 +182,7 @@ COMPILE = $(VENV)-lock/bin/pip-compile --quiet --upgrade --generate-hashes --all
 lock: ## Upgrade the dependencies and rewrite the lock files
 	$(PYTHON) -m venv $(VENV)-lock && $(VENV)-lock/bin/pip install --quiet pip-tools
 	$(COMPILE) --extra simulate -o requirements/dev.lock pyproject.toml clients/python/pyproject.toml requirements/dev.in
+	sed -i 's/^numpy==[^ ]*/& ; python_version < "3.15"/' requirements/dev.lock
 	$(COMPILE) -c requirements/dev.lock -o requirements/operator.lock pyproject.toml clients/python/pyproject.toml
 	$(COMPILE) -c requirements/dev.lock -o e2e/agents/reference/requirements.lock clients/python/pyproject.toml e2e/agents/reference/requirements.in
 	$(COMPILE) -o e2e/agents/aiecs/requirements.lock e2e/agents/aiecs/requirements.in
@@ -201,14 +210,15 @@ lock: ## Upgrade the dependencies and rewrite the lock files
 	$(COMPILE) -c requirements/dev.lock --build-deps-for wheel --only-build-deps -o requirements/build.lock pyproject.toml
 	$(COMPILE) -o requirements/docs.lock requirements/docs.in
 	$(COMPILE) -o requirements/audit.lock requirements/audit.in
+	"$$($(PYTHON) -m harness.python 3.15)" -m venv --clear $(VENV)-lock && $(VENV)-lock/bin/pip install --quiet pip-tools
+	$(COMPILE) -o requirements/newest.lock requirements/newest.in
 	rm -rf $(VENV)-lock
 
 version: ## Print the version
 	@echo $(VERSION)
 
-image: ## Build the operator's image and print the size that it adds to its base (REPOSITORY=name)
+image: ## Build the operator's image (REPOSITORY=name)
 	docker build --tag $(IMAGE) --build-arg REVISION=$(shell git rev-parse HEAD) .
-	@docker image inspect --format '{{.Size}}' python:3.11-slim-bookworm $(IMAGE) | xargs | awk '{printf "%.1f MB beyond the base\n", ($$2 - $$1) / 1e6}'
 
 dist: setup ## Build the wheels, the chart and the CRD in dist/ (needs Helm; REPOSITORY=name sets the chart's default image)
 	rm -rf dist build/chart && mkdir -p dist build

@@ -16,9 +16,9 @@ lack() { # message, then the package name for Debian and Ubuntu, for Fedora, and
 case $2 in
 setup)
   version=$("$python" -c 'import sys; print("%d.%d" % sys.version_info[:2])' 2>/dev/null)
-  # The upper bound is the newest version for which all packages of requirements/dev.lock have wheels.
-  if ! "$python" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 15))' 2>/dev/null; then
-    lack "Python 3.11 to 3.14 is required, but $python is ${version:-missing}. Select another one with make PYTHON=python3.13." \
+  # The upper bound is the newest version for which all locked packages have wheels.
+  if ! "$python" -c 'import sys; sys.exit(not (3, 11) <= sys.version_info < (3, 16))' 2>/dev/null; then
+    lack "Python 3.11 to 3.15 is required, but $python is ${version:-missing}. Select another one with make PYTHON=python3.13." \
       "python3 python3-venv (Ubuntu 22.04: python3.11 python3.11-venv)" python3.13 python@3.13
   elif ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
     lack "Python's venv package (with ensurepip) is required." "python$version-venv" python3 python3

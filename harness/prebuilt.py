@@ -88,7 +88,7 @@ def install(package: Package, directory: Path) -> None:
     with tempfile.TemporaryDirectory(prefix="download-", dir=directory.parent) as scratch:
         script = Path(__file__).with_name("conda_download.py")
         argv = [str(python), "-I", str(script), package.channel, file, package.sha256, scratch]
-        done = subprocess.run(argv, env={**os.environ, **_certificates()}, capture_output=True, text=True, check=False)
+        done = subprocess.run(argv, env={**os.environ, **certificates()}, capture_output=True, text=True, check=False)
         if done.returncode != 0:
             cause = done.stderr.strip() or f"The download exited with code {done.returncode}."
             raise RuntimeError(f"Cannot install {what}: {cause}\n{REMEDY}")
@@ -97,7 +97,7 @@ def install(package: Package, directory: Path) -> None:
             Path(scratch, "package", path).replace(directory / program)  # atomic, so an existing program is complete
 
 
-def _certificates() -> dict[str, str]:
+def certificates() -> dict[str, str]:
     """Pass the user's CA bundle on as ``SSL_CERT_FILE``, the only one of these variables that py-rattler reads."""
     bundles = [path for name in CA_BUNDLES if (path := os.environ.get(name)) and Path(path).is_file()]
     return {"SSL_CERT_FILE": bundles[0]} if bundles else {}

@@ -14,10 +14,10 @@ from asyncio.sslproto import SSLProtocolState
 class EventLoop(asyncio.SelectorEventLoop):
     """An event loop that closes leaked connections when it ends."""
 
-    async def _accept_connection2(self, protocol_factory, connection, extra, context, server, *timeouts):
+    async def _accept_connection2(self, protocol_factory, connection, extra, tls, server, *timeouts, **options):
         # asyncio leaks a connection if the server closes between `accept()` and this step.
         if server.is_serving():
-            await super()._accept_connection2(protocol_factory, connection, extra, context, server, *timeouts)
+            await super()._accept_connection2(protocol_factory, connection, extra, tls, server, *timeouts, **options)
         else:
             connection.close()
 

@@ -20,6 +20,8 @@ jobs:
         include:
           - target: audit
           - target: search
+          - target: test
+            python: "3.15"
           # To repeat a failure, run the same command with the same SEED.
           - target: test FULL=1 SEED=${{ github.run_number }}000
             packages: mono-mcs mono-runtime libmono-posix4.0-cil
@@ -46,7 +48,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
-          python-version: "3.11"
+          python-version: ${{ matrix.python || '3.11' }}
       # Only CI saves the cache, because a job of this workflow builds only some of the programs.
       - name: Restore the control plane, Prometheus and Helm
         uses: actions/cache/restore@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0

@@ -49,6 +49,7 @@ def certificate(directory: Path, name: str, issuer: str | None) -> None:
     """Write a key and a certificate for 127.0.0.1, signed by the issuer or self-signed."""
     signed = ["-CA", str(directory / f"{issuer}.pem"), "-CAkey", str(directory / f"{issuer}.key")] if issuer else []
     extensions = ["-addext", "subjectAltName=IP:127.0.0.1"]
+    extensions += ["-addext", "keyUsage=digitalSignature,keyCertSign"]  # Python 3.13 requires it of a CA
     subprocess.run(
         ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-days", "2",
          "-subj", f"/CN={name}", "-keyout", str(directory / f"{name}.key"), "-out", str(directory / f"{name}.pem"),

@@ -54,6 +54,7 @@ class Authority:
         subprocess.run(
             ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes",
              "-days", "2", "-subj", f"/CN={name}", "-keyout", str(key), "-out", str(certificate),
+             "-addext", "keyUsage=digitalSignature,keyCertSign",  # Python 3.13 requires it of a CA
              "-addext", "subjectAltName=IP:127.0.0.1", *signed],
             check=True, capture_output=True,
         )  # fmt: skip

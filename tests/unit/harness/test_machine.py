@@ -41,7 +41,7 @@ def test_missing_python_names_the_package() -> None:
     assert machine("python3", "setup")[1].endswith("make PYTHON=python3.13. To install it: install python3.13\n")
     code, output = machine("python3", "setup", python3="[ $# = 2 ] && echo 3.10; exit 1", **{"apt-get": ""})
     assert code == 1
-    assert "3.11 to 3.14 is required, but python3 is 3.10" in output
+    assert "3.11 to 3.15 is required, but python3 is 3.10" in output
     assert "apt-get install python3 python3-venv" in output
 
 
