@@ -6,6 +6,7 @@ With `--fast`, pytest leaves out the component tests, Hypothesis tests, and test
 from __future__ import annotations
 
 import gc
+from collections.abc import Generator
 from itertools import filterfalse
 from pathlib import Path
 
@@ -33,7 +34,13 @@ def _is_slow_test(item: pytest.Item) -> bool:
     return bool(item.get_closest_marker("slow")) or is_hypothesis_test(getattr(item, "obj", None))
 
 
-def pytest_collection_finish() -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
     """Keep the garbage collector from traversing the imported modules and the collected tests again and again."""
-    gc.freeze()
-    gc.set_threshold(20_000)  # simulations allocate many objects, and few of them are in a cycle
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.set_threshold(20_000)  # simulations allocate many objects, and few of them are in a cycle
+        gc.enable()

@@ -122,6 +122,7 @@ def after(provider, respond):
     return wait_and_respond
 
 
+@pytest.mark.full
 async def test_openai_sdk(stage: Stage) -> None:
     """The provider never ends its streams, so each is stored when the SDK disconnects after the last event.
 
@@ -402,6 +403,7 @@ async def test_tuning_sets_the_size_and_the_ttl(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("stage", [("--memory-limit=192",)], indirect=True)
+@pytest.mark.full
 async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: Stage) -> None:
     """Responses of mixed sizes replace the content of the cache several times, which fragments the heap."""
     rng, size_bytes = random.Random(1), 48 * MIB

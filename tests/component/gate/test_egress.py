@@ -171,6 +171,7 @@ async def test_calls_wait_while_a_provider_is_unavailable(
 
 
 @pytest.mark.usefixtures("http_client")  # it waits for the gate
+@pytest.mark.full
 async def test_runs_on_the_openai_sdk_survive_an_outage(gate: EgressGate, provider: Provider) -> None:
     """The SDK alone gives up after three attempts within three seconds."""
     provider.answers += [status(503)] * 8

@@ -22,6 +22,7 @@ PROMPT = {"model": "a", "input": "?"}
 CHUNK = b'data: {"choices":[{"index":0,"delta":{"content":"hi"}}]}\n\ndata: [DONE]\n\n'
 
 
+@pytest.mark.full
 async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(stage: Stage) -> None:
     stage.respond(a=status(504), b=status(504))
     assert await stage.sdk("await chat('a'), await chat('b', client.with_options(max_retries=0))") == "504 504"
@@ -29,6 +30,7 @@ async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(
     assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (0, 200)
 
 
+@pytest.mark.full
 async def test_six_seconds_of_502_fail_no_call_of_the_sdk(stage: Stage) -> None:
     stage.respond(a=for_seconds(6, status(502)))
     assert await stage.sdk("await asyncio.gather(*(chat('a') for _ in range(8)))") == str([200] * 8)
@@ -154,6 +156,7 @@ async def test_three_refused_calls_open_the_breaker_and_new_runs_wait(stage: Sta
     await metric(stage.session, stage.gate, BREAKER, 0)
 
 
+@pytest.mark.full
 async def test_a_client_falls_back_from_an_overloaded_model(stage: Stage) -> None:
     stage.respond(large=status(529))
     first = "client.with_options(max_retries=0)"
@@ -186,6 +189,7 @@ async def test_working_embeddings_do_not_shorten_the_hold(stage: Stage) -> None:
     assert (await stage.call("b", path="embeddings"), await call) == (200, 200)
 
 
+@pytest.mark.full
 async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage) -> None:
     stage.respond(a=body(429, b'{"error":{"type":"insufficient_quota","code":"insufficient_quota"}}'), b=status(401))
     calls = "set(await asyncio.gather(*(chat(each) for each in 'ab' * 12))) == {429, 401}"
@@ -209,6 +213,7 @@ async def test_every_form_of_retry_after_is_honored(stage: Stage) -> None:
     assert min(await asyncio.gather(*map(seconds, ("ms", "decimal", "date")))) >= 2
 
 
+@pytest.mark.full
 async def test_an_error_as_the_first_event_is_retried(stage: Stage) -> None:
     stream = "text/event-stream"
     stage.respond(a=for_seconds(3, body(200, OVERLOADED, stream), then=body(200, CHUNK, stream)))
@@ -234,6 +239,7 @@ async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage
     await metric(stage.session, stage.gate, 'agent_provider_calls_total{outcome="5xx",provider="openai"}', 1)
 
 
+@pytest.mark.full
 async def test_a_background_response_counts_its_tokens_once(stage: Stage) -> None:
     done = body(200, b'{"id":"resp_1","output":[],"usage":{"input_tokens":1000,"output_tokens":5}}')
     stage.provider.answers = [body(200, b'{"id":"resp_1","status":"queued","usage":null}'), done, done, done]

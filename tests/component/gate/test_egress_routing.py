@@ -177,6 +177,7 @@ async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened
         assert (response.status, len(stage.provider.seen[-1][1])) == (200, 9 * MIB)
 
 
+@pytest.mark.full
 async def test_a_client_can_turn_off_the_hold(stage: Stage) -> None:
     stage.respond(a=status(503))
     client = "client.with_options(max_retries=0, default_headers={'X-Agentscaler-Max-Hold': '%s'})"

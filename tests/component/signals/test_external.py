@@ -155,6 +155,7 @@ async def test_thousand_backlogs_cost_one_additional_query(prometheus: Prometheu
 
 
 @pytest.mark.parametrize("status", [503, 500])
+@pytest.mark.full
 async def test_query_that_times_out_is_narrowed_down_to_its_objects(prometheus: Prometheus, status: int) -> None:
     def reading(namespace: str, workload: str, queue: str) -> SignalRequest:
         return request(workload, namespace, external_template="queue", external_parameters=(("queue", queue),))

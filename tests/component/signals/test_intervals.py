@@ -253,6 +253,7 @@ async def test_failed_detection_keeps_the_last_known_interval(url: str, status: 
     assert (window(detected), window(kept), kept.problems) == (300, 300, ())
 
 
+@pytest.mark.full
 async def test_detection_costs_two_queries_in_five_minutes_for_any_number_of_objects(url: str) -> None:
     clock = Clock()
     everyone = [

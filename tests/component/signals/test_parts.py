@@ -297,6 +297,7 @@ async def test_refused_query_is_narrowed_down_to_one_of_many_namespaces_in_one_p
     assert len(passes.sent(LOAD)) == 1 + 2 * PIECES
 
 
+@pytest.mark.full
 async def test_query_that_times_out_is_narrowed_down_to_one_namespace_and_stays_so(passes):
     everyone = [request(namespace=name) for name in (*TEAMS, *(f"other-{number:02}" for number in range(28)))]
     passes.fail(LOAD, "team-3", status=503)
@@ -333,6 +334,7 @@ async def test_query_whose_pieces_all_succeed_continues_in_halves(passes):
 
 
 @pytest.mark.parametrize("heavy", ["team-0", "team-1", "team-3"])
+@pytest.mark.full
 async def test_namespace_for_which_every_query_fails_is_not_taken_for_an_outage(passes, heavy):
     everyone = [request(namespace=name) for name in TEAMS]
     passes.fail(heavy, status=503)

@@ -65,6 +65,7 @@ def test_a_server_that_loses_throughput_recovers_from_a_burst(seed, shares):
 
 
 @pytest.mark.parametrize("seed", [0, 5, 9, 20])
+@pytest.mark.full
 def test_neither_one_full_pod_nor_a_suspected_ceiling_delays_the_limit_until_runs_time_out(seed):
     """With these seeds, the first pod stays far fuller than the others, or the onset looks like a ceiling."""
     assert was_limited(thrashing(seed).run(240))
@@ -80,6 +81,7 @@ def test_a_second_burst_is_limited_by_the_run_time_from_before_the_first(seed):
 
 @every_seed
 @both_queues
+@pytest.mark.full
 def test_a_slow_database_gets_few_pods_and_its_throughput_is_not_wasted(seed, shares):
     service = slow_database(seed, shares=shares).run(900)
     assert service.share(ConditionType.SCALING_LIMITED, START) > 0.5
@@ -159,6 +161,7 @@ def test_a_limit_is_not_judged_by_the_throughput_from_before_it_took_effect():
 
 @every_seed
 @pytest.mark.parametrize(("seconds", "timeout"), [(15, 60), (50, 300), (50, 60)])
+@pytest.mark.full
 def test_a_slower_provider_is_not_throttled(seed, seconds, timeout):
     service = warmed_up(Agent(timeout=timeout), 6, seed)
     service.agent.seconds = seconds
@@ -194,12 +197,14 @@ def test_a_burst_of_longer_runs_is_not_limited(seed):
     ],
     ids=["pool", "pool at the maximum", "CPU"],
 )
+@pytest.mark.full
 def test_a_burst_gets_the_pods_that_help(seed, shares, agent, rate, most):
     service = warmed_up(replace(agent), 1, seed, shares=shares, bursts=[(START, 300, rate)], replicas={"max": most})
     assert service.run(400).figures(START).max_pods >= min(most, 12)
     assert not any(each.is_shared or each.limit for each in backlogs(service))
 
 
+@pytest.mark.full
 def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_workers_fill():
     """On about one seed in six, over 10 % of the runs fail, or a few still fail after 400 s."""
     given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}

@@ -29,6 +29,7 @@ def test_scale_in_is_delayed_when_both_windows_begin_to_burn() -> None:
     assert loop.ticks(120, error_ratio=0.4).settings.replicas < before
 
 
+@pytest.mark.full
 def test_a_few_failures_after_a_good_hour_are_within_the_budget() -> None:
     loop = large(minutes=60)
     before = loop.target.replicas
@@ -62,6 +63,7 @@ def test_no_error_budget_without_an_objective() -> None:
     assert loop.ticks(30, error_ratio=0.02).settings.replicas < before
 
 
+@pytest.mark.full
 def test_long_gap_counts_for_at_most_two_intervals() -> None:
     loop = large(minutes=60)
     runs = loop.state.ended.runs

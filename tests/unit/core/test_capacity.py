@@ -133,6 +133,7 @@ def small_pod() -> Loop:
 
 @pytest.mark.parametrize("ticks_a_step", [3, 8, 40])
 @pytest.mark.parametrize("seed", seed_cases(3))
+@pytest.mark.full
 def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_step: int, seed: int) -> None:
     """Falling workers keep memory level, so a pod uses as much with three runs as it did with eight."""
     loop, chance, limit = small_pod(), random.Random(seed), 8
@@ -208,6 +209,7 @@ def test_memory_lagging_behind_a_lull_removes_few_workers() -> None:
     assert workers(steady(loop, 2, 3.0, memory_mean_bytes=held, memory_max_bytes=held)) >= 0.75 * before
 
 
+@pytest.mark.full
 def test_occasional_large_run_adds_pods_and_keeps_workers() -> None:
     loop = Loop(WIDE, state=KNOWN)
     before = steady(loop, 600, 36.0)
@@ -217,6 +219,7 @@ def test_occasional_large_run_adds_pods_and_keeps_workers() -> None:
     assert steady(loop, 60, 36.0).kept[0].reason is Reason.MEMORY_LIMITED
 
 
+@pytest.mark.full
 def test_new_service_reserves_memory_for_large_runs() -> None:
     loop = Loop(WIDE, state=KNOWN)
     young, old = steady(loop, 60, 100.0), steady(loop, 600, 100.0)
@@ -287,6 +290,7 @@ def test_burst_of_short_runs_does_not_get_one_slot_per_run() -> None:
 
 
 @pytest.mark.parametrize(("runs", "shrinks"), [(6.0, True), (1.0, False)])
+@pytest.mark.full
 def test_cache_shrinks_for_grown_runs_but_not_for_a_single_run(runs: float, shrinks: bool) -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
     loop = Loop(policy, state=KNOWN)
@@ -311,6 +315,7 @@ def test_growing_queue_does_not_request_starting_pods_again() -> None:
     )
 
 
+@pytest.mark.full
 def test_replicas_are_stable_between_the_scale_out_and_scale_in_thresholds() -> None:
     loop = Loop(FIXED)
     sizes = [steady(loop, 400, runs).settings.replicas for runs in (100.0, 115.0, 92.0, 100.0, 118.0, 70.0)]
@@ -327,6 +332,7 @@ def test_behavior_converges_to_the_same_count_from_both_sides() -> None:
 
 
 @pytest.mark.parametrize(("late", "pods"), [(0.0, 14), (0.007, 16), (0.5, 19)])
+@pytest.mark.full
 def test_late_runs_increase_headroom(late: float, pods: int) -> None:
     state = replace(KNOWN, lateness=Lateness(runs=1e6, late=late * 1e6, seconds=86400.0))
     loop = Loop(FIXED, replace(TARGET, replicas=40, ready_replicas=40), state)
@@ -416,6 +422,7 @@ def test_replicas_follow_a_periodic_load_with_short_waits(mode: Mode, times: flo
     assert sum(wait > 5.0 for wait in flow.waits) <= 0.05 * len(flow.waits)
 
 
+@pytest.mark.full
 def test_more_workers_need_fewer_pods() -> None:
     def size(mode: Mode) -> int:
         flow = Flow(lambda _: 12.0, policy=replace(WIDE, interval_seconds=15, workers=replace(WIDE.workers, mode=mode)))
@@ -435,6 +442,7 @@ def test_scale_in_waits_for_stabilization() -> None:
     assert loop.ticks(40).settings.replicas < size
 
 
+@pytest.mark.full
 def test_oom_kill_over_budget_lowers_workers_until_runs_complete() -> None:
     loop = Loop(WIDE, state=KNOWN)
     before = workers(loop.ticks(80, in_flight=20.0, in_flight_max=10.0))
@@ -483,6 +491,7 @@ def test_pods_are_not_rolled_for_a_few_more_workers(by_restart: bool, opened: bo
     assert (workers(steady(loop, 60, 2.0)) > 25) is opened
 
 
+@pytest.mark.full
 def test_reserve_for_a_large_run_decays_within_a_day() -> None:
     footprint = replace(FOOTPRINT, excess_bytes=600.0 * MEBIBYTE)
     loop = Loop(WIDE, state=ControllerState(footprint=footprint))
@@ -499,6 +508,7 @@ def test_evicting_cache_grows_in_spaced_steps() -> None:
 
 
 @pytest.mark.parametrize("evictions", [0.0, 1.0])
+@pytest.mark.full
 def test_computed_cache_sizes_are_readable_in_status(evictions: float) -> None:
     loop = Loop(WIDE, state=KNOWN)
     loop.tick(memory_mean_bytes=Health.EMPTY, memory_max_bytes=Health.EMPTY, in_flight=Health.EMPTY)

@@ -96,6 +96,7 @@ def test_late_reported_worker_limit_becomes_the_initial_value(own: int) -> None:
     )
 
 
+@pytest.mark.full
 def test_removing_the_memory_limit_lifts_the_worker_cap() -> None:
     loop = Loop()
     loop.ticks(20)

@@ -57,11 +57,13 @@ def test_runs_that_outlive_the_grace_period_keep_their_pods() -> None:
     assert Reason.DRAINING in {step.reason for step in decision.steps if step.knob is SettingName.REPLICAS}
 
 
+@pytest.mark.full
 def test_longer_grace_period_allows_earlier_scale_in() -> None:
     patient = replace(EIGHT, grace_seconds=1800.0)
     assert seconds_until_smaller(settled(patient), 12.0, 600.0) < seconds_until_smaller(settled(), 12.0, 600.0)
 
 
+@pytest.mark.full
 def test_scale_in_eventually_happens_within_the_budget() -> None:
     loop = settled()
     took = seconds_until_smaller(loop, 12.0, 1200.0)
@@ -70,6 +72,7 @@ def test_scale_in_eventually_happens_within_the_budget() -> None:
     assert 8 - loop.target.replicas <= max(2 * CUT_SHARE * ended, 1)
 
 
+@pytest.mark.full
 def test_endless_runs_block_scale_in_for_at_most_a_day() -> None:
     hung = work(12.0, 1200.0) | dict.fromkeys((f"request_rate_{window}" for window in (60, 120, 300, 600)), 0.0)
     loop = settled()

@@ -55,6 +55,7 @@ def test_a_stricter_latency_target_adds_pods():
 
 
 @pytest.mark.parametrize("kind", [Ungated, Service])
+@pytest.mark.full
 def test_errors_that_pods_do_not_cure_keep_no_pods_after_a_peak(kind):
     failing, twin = (
         kind(Agent(seconds=10, error_ratio=ratio), rate=lambda at: 4 if at < 300 else 1, pods=6).run(2400)
@@ -75,6 +76,7 @@ def test_a_miss_that_pods_do_not_cure_is_reported_and_then_stays_at_rest():
 
 
 @pytest.mark.parametrize(("seconds", "is_tested"), [(20, False), (240, True)])
+@pytest.mark.full
 def test_a_recovery_is_not_credited_to_pods_for_long(seconds, is_tested):
     service = Ungated(Agent(seconds=10), 2, gauge=False, pods=4).run(300)
     service.agent.error_ratio = 0.3
@@ -141,6 +143,7 @@ def test_runs_that_need_memory_get_the_pods_for_it(gauge):
 
 @with_and_without_gauge
 @pytest.mark.parametrize("heap", [lambda _: 880, lambda pod: min(600 + pod.served, 900)], ids=["fixed", "growing"])
+@pytest.mark.full
 def test_a_heap_that_does_not_follow_the_runs_adds_no_pods(heap, gauge):
     full, twin = (Ungated(Agent(seconds=10, memory=each), 2, gauge=gauge, pods=4).run(1200) for each in (heap, None))
     assert full.figures().max_pods == twin.figures().max_pods

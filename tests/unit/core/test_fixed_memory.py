@@ -17,6 +17,7 @@ SPEC = {"tuning": {"replicas": {"max": 20}}}
 
 
 @pytest.mark.parametrize(("percent", "noise_mib"), [(79, 3), (82, 3), (85, 0), (95, 3)])
+@pytest.mark.full
 def test_a_fixed_heap_near_or_above_the_objective_costs_no_runs_and_no_pods(percent: int, noise_mib: int) -> None:
     noise = random.Random(1)
     agent = Agent(memory=lambda _: 10.24 * percent + noise.uniform(-noise_mib, noise_mib))
@@ -53,6 +54,7 @@ def test_memory_that_stays_level_while_runs_end_does_not_lower_workers() -> None
 
 
 @pytest.mark.parametrize("seed", [*seed_cases(3), 7])  # with seed 7, a sample is late after a scale-in
+@pytest.mark.full
 def test_late_memory_samples_do_not_allow_more_workers_than_fit(seed: int) -> None:
     """A run holds 20 MiB: 30 runs reach the objective, and 41 the limit."""
     service = Service(Agent(per_run=20), SPEC, rate=lambda at: 3 if at < 1800 else 9, seed=seed, memory_lag=15)

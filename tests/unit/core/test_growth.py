@@ -224,6 +224,7 @@ def test_workers_stay_when_the_cache_size_becomes_unknown() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
+@pytest.mark.full
 def test_a_pod_that_was_never_seen_idle_stays_below_its_limit_while_runs_grow(seed: int) -> None:
     """Workers shrink as runs grow, so the samples suggest that fewer runs use more memory."""
     rng, one = random.Random(seed), ReplicaPolicy(min=1, max=1)

@@ -139,6 +139,7 @@ def test_full_pause_overrides_the_kill_cap() -> None:
     assert die(loop) == 20
 
 
+@pytest.mark.full
 def test_workers_recover_without_further_kills() -> None:
     loop = loop_of(workers=4)
     assert die(loop) < 4

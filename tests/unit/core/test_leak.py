@@ -49,6 +49,7 @@ def begun(spec: dict[str, Any] = REPLACING) -> Service:
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(("pods", "rate"), [(1, 0.2), (2, 2.0), (8, 2.0)])
+@pytest.mark.full
 def test_leaking_agent_runs_three_lifetimes_without_a_kill_or_a_failed_run(pods: int, rate: float, seed: int) -> None:
     service = aging(leak, seed=seed, pods=pods, rate=lambda _: rate)
     while service.now < 3 * LIFETIME_SECONDS:
@@ -80,10 +81,12 @@ def test_leak_beneath_garbage_collection_is_replaced(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", seed_cases(10))
+@pytest.mark.full
 def test_leak_is_found_although_a_busy_service_moves_runs_away_from_full_pods(seed: int) -> None:
     assert aging(leak, seed=seed, rate=lambda _: 8.0, step=2.5).run(1.1 * LIFETIME_SECONDS).kills == []
 
 
+@pytest.mark.full
 def test_slow_leak_is_found_and_replaced() -> None:
     service = aging(lambda age: leak(age / 6), rate=lambda _: 0.2, pods=1, step=5.0).run(4.5 * HOUR)
     assert (service.kills, len(replaced(service))) == ([], 1)
@@ -116,6 +119,7 @@ def sawtooth(chance: random.Random) -> Memory:
 
 @pytest.mark.parametrize("seed", seed_cases(17))
 @pytest.mark.parametrize("shape", [warming, filling, fixed_heap, loaded_late, sawtooth])
+@pytest.mark.full
 def test_growth_that_ends_is_not_a_leak(shape: Callable[[random.Random], Memory], seed: int) -> None:
     service = aging(shape(random.Random(seed)), seed=seed, step=2.5).run(2700)
     assert service.share(ConditionType.MEMORY_LEAK) == 0
@@ -138,6 +142,7 @@ def test_rising_load_is_not_a_leak(is_returned: bool, seed: int) -> None:
     assert service.share(ConditionType.MEMORY_LEAK) == 0
 
 
+@pytest.mark.full
 def test_page_cache_that_stops_at_the_limit_withdraws_the_condition() -> None:
     service = aging(lambda age: min(leak(age), 900.0), {}).run(1.2 * HOUR)
     assert service.share(ConditionType.MEMORY_LEAK) > 0
@@ -159,6 +164,7 @@ def test_new_image_withdraws_the_condition() -> None:
         ({"tuning": {"replicas": {"min": 2, "max": 2}}}, "Raise spec.tuning.replicas.max"),
     ],
 )
+@pytest.mark.full
 def test_condition_says_why_pods_are_not_replaced(spec: dict[str, Any], why: str) -> None:
     service = aging(leak, REPLACING | spec).run(0.85 * LIFETIME_SECONDS)
     assert why in message(service.last)
@@ -219,6 +225,7 @@ def test_no_pod_is_removed_on_unknown_data(missing: SignalName | None, monkeypat
 
 @pytest.mark.parametrize("is_recorded", [True, False])
 @pytest.mark.parametrize("seconds", [0, 15, 30, 45, 60])
+@pytest.mark.full
 def test_restart_at_any_step_loses_no_capacity_and_leaves_no_extra_pod(seconds: int, is_recorded: bool) -> None:
     service = begun().run(seconds)
     stored = service.state if is_recorded else service.decisions[-2][1].state
@@ -249,6 +256,7 @@ def in_step(seed: int) -> Service:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.full
 def test_pods_that_fill_up_together_are_replaced_together(seed: int) -> None:
     service = in_step(seed).run(1.5 * HOUR)
     assert service.kills == []
@@ -279,12 +287,14 @@ def test_condition_says_that_the_replacement_does_not_start() -> None:
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.full
 def test_leak_whose_garbage_grows_with_it_is_judged_by_its_peaks(seed: int) -> None:
     service = aging(lambda age: 50 + (100 + age / 20) * (1 + age / 97 % 1), seed=seed, rate=lambda _: 0.5, step=5.0)
     assert service.run(2.3 * HOUR).kills == []
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.full
 def test_memory_that_levels_off_is_learned_once(seed: int) -> None:
     service = aging(lambda age: min(300 + 13 * age / 60, 820), seed=seed, rate=lambda _: 0.5, step=5.0).run(1.3 * HOUR)
     assert (len(replaced(service)), message(service.last)) == (1, "")
@@ -305,6 +315,7 @@ def test_slow_leak_keeps_a_pod_close_to_its_limit_only_once() -> None:
     assert held[0] > 0.85 * LIMIT_MIB * MIB > 0.75 * LIMIT_MIB * MIB > held[1]
 
 
+@pytest.mark.full
 def test_heap_that_ends_too_close_to_the_limit_is_replaced_until_the_limit_is_raised_as_advised() -> None:
     service = aging(lambda age: min(300 + 13 * age / 60, 960), pods=1, rate=lambda _: 0.2, step=5.0)
     until(service.run(60), lambda decision: decision.leaving_pod)
@@ -314,6 +325,7 @@ def test_heap_that_ends_too_close_to_the_limit_is_replaced_until_the_limit_is_ra
 
 
 @pytest.mark.parametrize("pause_at", [2400, 2650])
+@pytest.mark.full
 def test_leak_that_pauses_while_a_pod_is_kept_is_not_taken_for_a_plateau(pause_at: int) -> None:
     def memory(age: float) -> float:
         return 300 + 13 * (age - min(max(age - pause_at, 0), HOUR)) / 60
@@ -326,6 +338,7 @@ def test_leak_that_pauses_while_a_pod_is_kept_is_not_taken_for_a_plateau(pause_a
 
 
 @pytest.mark.parametrize("delay", ["no metrics", "no node", "load at the maximum"])
+@pytest.mark.full
 def test_the_pod_that_is_kept_goes_in_time_although_no_replacement_could_start(
     delay: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -363,6 +376,7 @@ def test_the_pod_that_is_kept_does_not_take_the_replica_that_the_others_need() -
 
 
 @pytest.mark.parametrize(("seed", "mode"), [(1, "Auto"), (2, "Auto"), (0, "Off")])
+@pytest.mark.full
 def test_a_burst_does_not_kill_the_pod_that_is_kept(seed: int, mode: str) -> None:
     def held(pod: Replica) -> float:
         return 400 + 4.5 * (service.now - max(pod.created, pod.killed or 0.0, 0.0)) / 60 + 20 * len(pod.running)
@@ -391,6 +405,7 @@ def beside_a_large_pod(large: float, memory: Memory, seed: int) -> Service:
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize("large", [700, 850, 960])
+@pytest.mark.full
 def test_a_large_pod_does_not_hide_the_leak_of_another(large: float, seed: int) -> None:
     service = beside_a_large_pod(large, lambda age: 300 + 13 * age / 60, seed).run(2 * HOUR)
     assert service.kills == []
@@ -399,6 +414,7 @@ def test_a_large_pod_does_not_hide_the_leak_of_another(large: float, seed: int) 
 
 
 @pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.full
 def test_a_pod_that_grows_to_the_size_of_an_older_one_does_not_leak(seed: int) -> None:
     service = beside_a_large_pod(850, lambda age: min(300 + 13 * age / 60, 850), seed).run(1.2 * HOUR)
     assert service.share(ConditionType.MEMORY_LEAK) == 0
@@ -406,6 +422,7 @@ def test_a_pod_that_grows_to_the_size_of_an_older_one_does_not_leak(seed: int) -
 
 @pytest.mark.parametrize("seed", SEEDS)
 @pytest.mark.parametrize(("per_run", "workers"), [(4, 8), (12, 6)])
+@pytest.mark.full
 def test_workers_return_after_the_kept_pod_has_gone_although_another_pod_stays_large(
     per_run: int, workers: int, seed: int
 ) -> None:

@@ -58,6 +58,7 @@ def test_recommendation_does_not_follow_each_scrape() -> None:
     assert (loop.tick(in_flight=8, worker_limit=8, queue_depth=4).recommended.workers or 0) > 8
 
 
+@pytest.mark.full
 def test_workers_approach_the_fit_from_below_and_settle() -> None:
     both = [settings_over_time(12.0, seed, hours=2) for seed in SEEDS]
     hours = [distinct(each[:240]) for each in both]

@@ -45,6 +45,7 @@ def sized(service: Service) -> Resources:
 
 
 @pytest.mark.parametrize("seed", seed_cases(4))
+@pytest.mark.full
 def test_recommended_size_serves_the_same_load_and_is_not_recommended_away(seed: int) -> None:
     def run(limit_mib: float) -> Service:
         agent = Agent(limit=limit_mib, per_run=20, cpu=0.05)
@@ -94,6 +95,7 @@ def test_leaking_service_gets_no_memory_size() -> None:
 
 
 @pytest.mark.parametrize(("grows_for", "is_lowered"), [(inf, False), (HOUR / 4, True)], ids=["leak", "warm-up"])
+@pytest.mark.full
 def test_limit_is_not_lowered_while_memory_still_grows(grows_for: float, is_lowered: bool) -> None:
     spec = {"tuning": {"workers": {"max": 8}}}
     service = aging(lambda age: 150 + 100 * min(age, grows_for) / HOUR, spec, step=2.5).run(1.5 * HOUR)
@@ -101,6 +103,7 @@ def test_limit_is_not_lowered_while_memory_still_grows(grows_for: float, is_lowe
     assert ((sized(service).memory_limit_bytes or 0) < service.agent.limit * MIB) is is_lowered
 
 
+@pytest.mark.full
 def test_limit_is_not_lowered_during_a_leak_that_is_small_beside_the_heap() -> None:
     service = aging(lambda age: 1000 + age / 60, {"tuning": {"workers": {"max": 8}}}, step=5.0)
     service.agent.limit = 4096

@@ -25,6 +25,7 @@ def busy(runs: float, **more: Any) -> dict[str, Any]:
     return {"in_flight": runs, "in_flight_max": 4.0, "service_time": 2.0, **rates, **more}
 
 
+@pytest.mark.full
 def test_restart_during_an_outage_keeps_the_earlier_replicas() -> None:
     loop = Loop(FOUR)
     before = loop.ticks(120, **busy(40, upstream_call_rate=20.0)).settings.replicas
@@ -37,6 +38,7 @@ def test_restart_during_an_outage_keeps_the_earlier_replicas() -> None:
 
 
 @pytest.mark.parametrize("everything", [True, False])
+@pytest.mark.full
 def test_failed_queries_in_an_outage_block_only_scale_in(everything: bool) -> None:
     loop = Loop(FOUR)
     before = loop.ticks(120, **busy(40, upstream_call_rate=20.0)).settings.replicas
@@ -52,6 +54,7 @@ def test_failed_queries_in_an_outage_block_only_scale_in(everything: bool) -> No
 
 
 @pytest.mark.parametrize("kind", ["upstream_5xx_rate", "upstream_429_rate"])
+@pytest.mark.full
 def test_permanent_partial_failure_does_not_block_scaling(kind: str) -> None:
     loop = Loop(FOUR, replace(TARGET, replicas=20, ready_replicas=20))
     small = loop.ticks(300, **busy(8, upstream_call_rate=4.0, **{kind: 0.3})).settings.replicas

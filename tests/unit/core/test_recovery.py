@@ -105,6 +105,7 @@ def test_backward_clock_jump_does_not_freeze_the_windows() -> None:
     assert loop.ticks(100).settings.replicas == 1
 
 
+@pytest.mark.full
 def test_a_cache_at_the_edge_of_memory_is_not_rewritten_for_noise() -> None:
     noise = random.Random(1)
 
@@ -207,6 +208,7 @@ def test_low_provider_error_rate_does_not_block_scale_out() -> None:
     assert loop.tick(**SPIKE, upstream_call_rate=10.0, upstream_5xx_rate=0.05 + 2 / 60).settings.replicas > before
 
 
+@pytest.mark.full
 def test_replicas_compensate_for_undelivered_workers() -> None:
     """The settings are not mounted, were rejected or need a restart, so the pods keep their old worker count."""
     policy = replace(POLICY, replicas=ReplicaPolicy(min=1, max=40), workers=WorkerPolicy(min=2, max=32, initial=8))

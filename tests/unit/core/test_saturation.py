@@ -47,6 +47,7 @@ def found_bottleneck(service):
     ],
     ids=["pool of 4", "least-loaded routing", "pool of 10", "one core"],
 )
+@pytest.mark.full
 def test_scale_in_finds_the_ceiling_without_overloading_the_service(agent, rate, ceiling, route, seed):
     service = steady(agent, rate, pods=7, seed=seed, route=route).run(1200)
     assert service.state.capacity.ceiling == pytest.approx(ceiling, rel=0.25)
@@ -65,6 +66,7 @@ def test_a_service_that_starts_overloaded_stops_timing_out_within_five_minutes(c
 
 
 @pytest.mark.parametrize("scrape", [30, 60])
+@pytest.mark.full
 def test_infrequent_scrapes_delay_the_ceiling_but_fail_no_run(scrape):
     service = steady(POOL, 4, pods=1, scrape=scrape).run(1200)
     assert service.state.capacity.ceiling in {4, 5}
@@ -94,6 +96,7 @@ def test_replicas_are_sized_for_the_ceiling_when_workers_are_not_tuned():
     assert service.figures(600).min_pods >= 6
 
 
+@pytest.mark.full
 def test_few_and_uneven_runs_do_not_hide_a_ceiling():
     agent = Agent(pool=1, seconds=20, sigma=1.0, timeout=180)
     services = [steady(agent, 0.12, pods=8, seed=seed, step=2.5).run(3600) for seed in range(SEED, SEED + 5)]
@@ -164,6 +167,7 @@ def test_the_ceiling_survives_a_restart():
 
 
 @pytest.mark.parametrize("shared", [False, True], ids=["random routing", "shared queue"])
+@pytest.mark.full
 def test_evidence_removes_a_false_ceiling_from_an_earlier_version(shared):
     service = steady(Agent(), 4, spec() | {"gate": {"shareQueue": shared}}, pods=8, step=1.0)
     service.state = replace(service.state, capacity=Capacity(proven_concurrency=2.5, ceiling=3))
@@ -182,6 +186,7 @@ def seconds_to_lose_the_ceiling(seed):
     return service.now - 415
 
 
+@pytest.mark.full
 def test_a_new_image_usually_loses_a_ceiling_that_it_does_not_have_within_five_minutes():
     """The evidence needs runs that exceed the ceiling in one pod, and random routing provides those by chance."""
     seconds = [seconds_to_lose_the_ceiling(seed) for seed in range(SEED, SEED + 7)]
@@ -219,6 +224,7 @@ def test_the_first_scrape_of_a_jump_in_arrivals_adds_pods_although_workers_are_i
     assert service.last.work.running < service.workers
 
 
+@pytest.mark.full
 def test_a_steady_load_rarely_looks_like_a_jump():
     services = [steady(Agent(seconds=19), 2, seed=seed, step=2.5).run(1500) for seed in range(SEED, SEED + 3)]
     assert fmean(each.work.jumped for service in services for at, each in service.decisions if at > 120) < 0.02
@@ -283,6 +289,7 @@ def test_without_the_counters_a_missed_latency_objective_is_not_called_unreachab
     assert (unreachable.status, unreachable.reason) == (None, Reason.NOT_TESTED)
 
 
+@pytest.mark.full
 def test_a_ceiling_does_not_make_an_unreachable_latency_objective_add_pods():
     with_objective, without = (steady(POOL, 3, spec(target), pods=7).run(1500) for target in (8000, None))
     assert with_objective.figures(600).pods <= 1.3 * without.figures(600).pods

@@ -143,6 +143,7 @@ def test_interrupted_runs_are_counted_if_measured_durations_exceed_the_grace_per
 
 
 @pytest.mark.parametrize("seed", seed_cases(3))
+@pytest.mark.full
 def test_long_sessions_are_not_cut_when_the_load_falls(seed: int) -> None:
     agent = Agent(seconds=1800, sigma=1, per_run=0.5, timeout=1e9, grace=600)
     spec = {"tuning": {"replicas": {"max": 20}, "intervalSeconds": 60}}

@@ -139,6 +139,7 @@ ENDING = (*UNUSED, "queue_depth", "service_time", "pods_reporting", "targets", "
 @examples(200)
 @given(st.dictionaries(st.sampled_from(ENDING), st.sampled_from([Health.EMPTY, Health.STALE, Health.ERROR])))
 @example({"idle_time": Health.EMPTY})
+@pytest.mark.full
 def test_the_end_of_the_last_pods_series_does_not_wake_it(ended):
     # The queries of one pass can see the end of the series at different moments.
     assert asleep().tick(**UNUSED | ended).settings.replicas == 0
@@ -265,6 +266,7 @@ STANDBYS = st.builds(
 
 @examples(100)
 @given(st.lists(st.tuples(STANDBYS, st.sampled_from([UNUSED, UNUSED, UNUSED, {"idle_time": 0.0}, None])), max_size=30))
+@pytest.mark.full
 def test_a_service_has_a_pod_or_a_ready_standby_that_holds_nothing(steps):
     loop = asleep()
     for standby, signals in steps:
