@@ -24,9 +24,7 @@ def install(
         list[str] | None, typer.Argument(help="Tools to install. Default: those that `make test` needs.")
     ] = None,
     full: Annotated[bool, typer.Option("--full", help="Install the tools for `make test FULL=1`.")] = False,
-    every: Annotated[
-        bool, typer.Option("--all", help="Also install the tools for kind and for the example agents.")
-    ] = False,
+    every: Annotated[bool, typer.Option("--all", help="Also install the tools for `make e2e`.")] = False,
 ) -> None:
     """Download or compile missing tools, and list them."""
     try:

@@ -23,7 +23,7 @@ class Family:
         packages: Go package by binary name. For a crate, the value is the binary name too.
         flags: Extra arguments for ``go build``.
         for_kind: Whether only the tests in e2e/ need them, so that `make tools` skips them.
-        on_demand: Whether only a benchmark needs them, so that even `harness tools --all` skips them.
+        on_demand: Whether only a benchmark or a weekly test needs them, so that even `harness tools --all` skips them.
         home: Directory of the go.mod. Default: ``name`` under ``tools/``.
         crate: Whether the family is a Rust crate.
     """
@@ -148,6 +148,7 @@ FAMILIES = (
         {"openai-go-agent": "."},
         UNOPTIMIZED,
         for_kind=True,
+        on_demand=True,
         home=ROOT / "e2e/agents/openai-go",
     ),
     Family("mcp-go-agent", {"mcp-go-agent": "."}, UNOPTIMIZED, for_kind=True, home=ROOT / "e2e/agents/mcp-go"),
@@ -155,6 +156,7 @@ FAMILIES = (
         "rust-agent",
         {"rust-agent": "rust-agent"},
         for_kind=True,
+        on_demand=True,
         home=ROOT / "e2e/agents/rust",
         crate=True,
     ),
