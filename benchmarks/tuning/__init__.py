@@ -1,0 +1,1 @@
+"""Cache and breaker tuning against fixed values."""
