@@ -18,7 +18,7 @@ from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.client.errors import QueryError, UnknownServer
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.cohort_reader import CohortReader
-from agentscaler.signals.delays import TOO_LATE, IngestionDelays
+from agentscaler.signals.delays import IngestionDelays, too_late
 from agentscaler.signals.endpoint import PASS_TIMEOUTS, Endpoint, OfObject, Owned, instant
 from agentscaler.signals.evaluation import derived
 from agentscaler.signals.evaluation.cohorts import Counted
@@ -535,8 +535,7 @@ class Collector:
             member = group.members[request.uid]
             seen, continuity, member.queried_at = observations[request.uid], member.continuity, clock
             if key.delay_seconds:
-                too_late = (TOO_LATE,) if self._delays[key.server].is_too_long(request) else ()
-                seen = replace(seen, evaluated_at=now, problems=(*too_late, *seen.problems))
+                seen = replace(seen, evaluated_at=now)
             elif request.overrides:  # Their queries end after `_count`.
                 self._delays[key.server].note([request], {request.key: tick.mapped_sample_times(request)}, now)
             intervals.review(request, seen)
@@ -550,7 +549,7 @@ class Collector:
                 seen = continuity.without_gap(seen, request.required, pods_left=pods.listed <= pods.terminating)
             if found := counted.get(request.uid):
                 seen = replace(seen, cohort=found.cohort, counts_cohorts=found.counts_cohorts, calls=found.calls)
-            observations[request.uid] = seen
+            observations[request.uid] = too_late(seen) if self._delays[key.server].is_too_long(request) else seen
         return observations
 
     def _senders(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> list[Sender]:

@@ -10,12 +10,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from math import ceil, inf
 from typing import Final
 
 from agentscaler.api.conditions import Reason
+from agentscaler.core.model.observation import Health, Observation
 from agentscaler.signals.client.errors import InvalidResponse
 from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.endpoint import instant
@@ -39,12 +40,21 @@ TIMEOUT_SHARE: Final = 0.4
 TOO_LATE: Final = (
     str(Reason.SIGNALS_STALE),
     (
-        f"Samples reach Prometheus more than {MAX_DELAY_SECONDS} s late, so the operator cannot measure load and "
-        "capacity reliably. Check remote write and the clocks, or query the Prometheus that scrapes the pods."
+        f"Samples reach Prometheus more than {MAX_DELAY_SECONDS} s late, so the operator does not reduce "
+        "capacity. Check remote write and the clocks, or query the Prometheus that scrapes the pods."
     ),
 )
 _ROWS: Final = ("oldest", "newest")
 _NOTHING: Final = templates.Wanted((), (), (), ())
+
+
+def too_late(seen: Observation) -> Observation:
+    """Turn the signals into lower bounds, which remove no capacity. Their windows lack the newest samples."""
+    signals = {
+        name: replace(each, health=Health.PARTIAL) if each.health is Health.FRESH else each
+        for name, each in seen.signals.items()
+    }
+    return replace(seen, signals=signals, problems=(TOO_LATE, *seen.problems))
 
 
 @dataclass(slots=True)

@@ -32,6 +32,7 @@ SERVICES: Final[dict[str, tuple[int, Callable[[float], float]]]] = {
     "mapped": (5, lambda at: at + 40),
     "slowing": (5, lambda at: at + (40 if at > 15 else 0)),
     "recovering": (5, lambda at: max(at, min(at + 40, 50))),
+    "overdue": (5, lambda at: at + 90),
     "hopeless": (5, lambda at: at + 120),
     "stopped": (5, lambda at: at if at <= 0 else inf),
 }
@@ -123,8 +124,10 @@ def test_delay_of_other_services_or_of_the_past_does_not_apply(seen: dict[str, S
     assert cohort.end == NOW - 5
 
 
-def test_delay_above_a_minute_is_reported(seen: dict[str, Seen]) -> None:
-    assert {(each.problems[0], each.cohort) for each in seen["hopeless"].passes[2:]} == {(TOO_LATE, None)}
+@pytest.mark.parametrize("name", ["overdue", "hopeless"])
+def test_delay_above_a_minute_is_reported_and_the_load_is_not_trusted(seen: dict[str, Seen], name: str) -> None:
+    assert {(each.problems[0], each.cohort) for each in seen[name].passes[2:]} == {(TOO_LATE, None)}
+    assert {each.value(SignalName.IN_FLIGHT) for each in seen[name].passes[2:]} == {None}
 
 
 def test_end_of_scraping_is_no_delay(seen: dict[str, Seen]) -> None:
