@@ -79,4 +79,4 @@ def test_a_repeated_job_gets_its_hits_and_waves_of_502_fail_no_run(cluster: Kind
         assert service.faults() == {}
         assert min(counts["ok"], failed_calls) > 10 * WAVES
         (only,) = summaries("circuitBreaker")
-        assert "the provider is failing, so the breaker opens sooner" in only
+        assert "provider calls have failed, so the breaker opens sooner" in only

@@ -64,7 +64,7 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
             wait_duration_in_open_state_seconds=wait.min if wait else None,
         )
         effect = "rejects fewer calls that could succeed"
-    return _propose(proposal, tuned, Reason.UPSTREAM_FAILING, f"the provider is failing, so the breaker {effect}")
+    return _propose(proposal, tuned, Reason.UPSTREAM_FAILING, f"provider calls have failed, so the breaker {effect}")
 
 
 def _propose(proposal: Proposal, breaker: Breaker, reason: Reason, why: str) -> Proposal:
