@@ -15,7 +15,9 @@ from tests.support.controller.stage import Stage
 RESOURCES = {"requests": {"cpu": "1", "memory": "512Mi"}, "limits": {"memory": "1Gi"}}
 
 
-async def test_size_is_recommended_without_a_status_write(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_size_is_recommended_with_only_the_hourly_status_write(
+    stage: Stage, monkeypatch: pytest.MonkeyPatch
+) -> None:
     def run(*arguments: str) -> str:
         result = invoke(stage.cluster, *arguments, "one", "-n", stage.namespace)
         assert result.exit_code == 0, result.output
@@ -37,7 +39,7 @@ async def test_size_is_recommended_without_a_status_write(stage: Stage, monkeypa
     for _ in range(62):
         stage.now += 55
         await stage.tick()
-    assert stage.writes() == written
+    assert stage.writes() - written == {("patch", "agentdeployments/status.agentscaler.dev"): 1}
     for command in ("status", "explain"):
         assert "CPU request 1000m 120m 880m Memory request 512Mi 208Mi 304Mi Memory limit 1Gi 1Gi" in run(command)
     assert json.loads(run("status", "-o", "json"))[0]["podSize"]["recommended"]["cpuRequest"] == "120m"

@@ -162,7 +162,9 @@ LEAVES: dict[str, Check] = {
     ),
     "spec.tuning.cache.ttlSeconds.initial": Decides(100, 200, EASY),
     "spec.tuning.circuitBreaker.mode": Decides("Auto", "Off", EASY),
-    "spec.tuning.circuitBreaker.failureRateThresholdPercent.min": Decides(10, 40, OUTAGE),
+    "spec.tuning.circuitBreaker.failureRateThresholdPercent.min": Decides(
+        10, 40, OUTAGE, owned(gate={"port": 8000, "providers": ["openai"]})
+    ),
     "spec.tuning.circuitBreaker.failureRateThresholdPercent.max": Decides(40, 80, EASY),
     "spec.tuning.circuitBreaker.failureRateThresholdPercent.initial": Decides(40, 60, EASY),
     "spec.tuning.circuitBreaker.waitDurationInOpenStateSeconds.min": Decides(5, 60, EASY),
