@@ -233,6 +233,7 @@ LOADS = st.tuples(st.floats(0.5, 80), st.floats(0, 0.3), st.floats(0.5, 80), st.
 
 @given(LOADS, st.integers(120, 1500), st.booleans())
 @example(load=(3.0, 0.009765625, 1.0, 613), seconds=661, status_lost=False)
+@example(load=(47.15625, 0.2, 3.1875, 151), seconds=406, status_lost=False)
 @examples(30)
 def test_restart_under_a_rising_load_requests_no_fewer_pods(
     load: tuple[float, float, float, int], seconds: int, status_lost: bool
@@ -240,7 +241,8 @@ def test_restart_under_a_rising_load_requests_no_fewer_pods(
     """The restart happens at the worst time: just before a scale-out."""
     base, rise, step, at = load
     policy = replace(POLICY, interval_seconds=15, replicas=replace(POLICY.replicas, max=100))
-    flow = Flow(lambda t: base + rise * t + (step if t >= at else 0.0), policy=policy)
+    later = 1.8e9  # status keeps the seconds only of a real Unix time
+    flow = Flow(lambda t: base + rise * (t - later) + step * (t - later >= at), policy=policy, now=START + later)
     flow.run(seconds)
     orders = [index for index, each in enumerate(flow.decisions) if each.settings.replicas > each.current.replicas]
     for index in sorted({*orders, len(flow.decisions) - 1} - {0}):
