@@ -10,6 +10,7 @@ import pytest
 from aiohttp import web
 
 from agentscaler.gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
+from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS
 from tests.support.gate.peers_stage import READY, Pod, Stage, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
@@ -73,4 +74,31 @@ async def test_all_tabs_reconnect_to_a_new_pod(stage: Stage) -> None:
     pod.agent.tab = pod.agent.chat
     tabs = await asyncio.gather(*(stage.client.ws_connect(f"{pod.url}/tab") for _ in range(200)))
     assert pod.agent.running == len(tabs)
+    await asyncio.gather(*(each.close() for each in tabs))
+
+
+async def test_tabs_whose_login_gets_no_reply_connect_until_their_path_replies_late(stage: Stage) -> None:
+    async def tab(request: web.Request) -> web.StreamResponse:
+        socket = web.WebSocketResponse()
+        await socket.prepare(request)
+        served.append(socket)
+        async for _ in socket:
+            pass
+        return socket
+
+    async def log_in():
+        socket = await stage.client.ws_connect(f"{pod.url}/tab")
+        await socket.send_str("token" * 40)
+        return socket
+
+    [pod], served = await stage.group("a", "--workers=8"), []
+    pod.agent.tab = tab
+    tabs = [await log_in(), *await asyncio.gather(*(log_in() for _ in range(99)))]
+    await pod.reaches("agent_inflight_requests", 0)
+
+    await served[0].send_str("answer" * 40)
+    await tabs[0].receive_str()
+    tabs.append(await log_in())
+    await asyncio.sleep(3 * IDLE_SECONDS)
+    await pod.reaches("agent_inflight_requests", 1)
     await asyncio.gather(*(each.close() for each in tabs))

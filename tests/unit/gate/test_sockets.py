@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 
 import pytest
 
 from agentscaler.gate.protocols.frames import Frames
 from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
+from tests.support.core.queue_world import now, play
 
 TEXT, PING = 0x81, 0x89
 
@@ -72,3 +74,29 @@ def test_a_socket_is_active_until_the_reply_or_its_timeout(replies: bool) -> Non
         socket.activity.from_agent.feed(frame(200))
     socket.now += IDLE_SECONDS if replies else REPLY_SECONDS
     assert not socket.activity.is_active
+
+
+@pytest.mark.parametrize(
+    ("messages", "idle_at", "is_reply"),
+    [
+        ({}, 10, False),
+        ({0.1: "agent", 0.5: "client"}, 10.5, False),
+        ({1: "agent"}, 3, False),
+        ({6: "agent"}, 8, True),
+        ({45: "agent"}, 10, True),
+        ({20: "client", 25: "agent"}, 10, False),
+    ],
+    ids=["login", "login and subscription", "quick reply", "slow reply", "very slow reply", "login and later prompt"],
+)
+def test_an_opening_message_waits_only_briefly_for_its_reply(messages, idle_at, is_reply):
+    async def scenario():
+        activity, replies, began = SocketActivity(now), [], now()
+        for at, sender in ({0: "client"} | messages).items():
+            asyncio.get_running_loop().call_later(at, getattr(activity, f"from_{sender}").feed, frame(200))
+        await activity.outwait_opening(8.0, lambda: replies.append(now()))
+        await activity.wait_idle()
+        assert now() - began == pytest.approx(idle_at, abs=0.3)
+        await asyncio.sleep(60)
+        assert len(replies) == is_reply
+
+    play(scenario())

@@ -30,6 +30,7 @@ class Kind:
         overdue: How many of those are overdue.
         was_quick: Whether all of a full set of durations have ever been quick.
         paused_until: Until then, they do not start above the limit, because the agent has refused one there.
+        replies_late: Whether the agent has replied to the opening message of such a connection after a silence.
     """
 
     signature: Signature
@@ -39,6 +40,7 @@ class Kind:
     overdue: int = 0
     was_quick: bool = False
     paused_until: float = -math.inf
+    replies_late: bool = False
 
     @property
     def is_quick(self) -> bool:
@@ -75,6 +77,12 @@ class Kind:
             self.signature = self.signature._replace(can_idle=False)
             self.seconds.clear()
             self.was_quick = False
+
+    def replied_late(self) -> None:
+        """Note that the silence after an opening message was work, which the durations so far have left out."""
+        if not self.replies_late:
+            self.seconds.clear()
+            self.replies_late, self.was_quick = True, False
 
     def work_seconds(self, open_seconds: float) -> float:
         """Return the part of a request's time that counts as its duration."""

@@ -24,7 +24,7 @@ from agentscaler_runtime.outcome import Outcome
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
 THINKING_SECONDS: Final = 8.0
-"""How long a subscription of a new kind is taken for a chat that has yet to send its first token."""
+"""How long a silent connection of a new kind is taken for a chat that has yet to send its first token."""
 
 log = logging.getLogger(__name__)
 
@@ -126,30 +126,30 @@ class Relay(ABC):
             if is_opaque or b'"data"' in chunk:  # every GraphQL result has this member, and no heartbeat does
                 activity.agent_sent(HEARTBEAT_BYTES + 1)
 
-        with self._counting_runs(activity, exchange, 0.0 if kind.is_quick else THINKING_SECONDS):
+        with self._counting_runs(activity, exchange):
             await pass_on(exchange.request, upstream, exchange.response, read)
         if activity.message_at > -math.inf:
             kind.stop_idling()
 
     @contextmanager
-    def _counting_runs(self, activity: MessageActivity, exchange: Exchange, patience: float = 0.0) -> Iterator[None]:
+    def _counting_runs(self, activity: MessageActivity, exchange: Exchange) -> Iterator[None]:
         exchange.progress.upgraded(activity)
-        counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange, patience))
+        counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange))
         try:
             yield
         finally:
             if counting is not None:
                 counting.cancel()
 
-    async def _count_runs(self, activity: MessageActivity, exchange: Exchange, patience_seconds: float) -> None:
+    async def _count_runs(self, activity: MessageActivity, exchange: Exchange) -> None:
         """Count each active period of a WebSocket or a subscription as one run.
 
         Messages are never queued, because heartbeats and cancellations would wait behind them on the same connection.
         """
-        await asyncio.sleep(patience_seconds)
+        waited_seconds = 0.0 if exchange.timed is None else await _outwait_thinking(activity, exchange.timed.kind)
         await activity.wait_idle()
         if exchange.timed is not None:
-            exchange.timed.started_at += patience_seconds  # the gate's wait is no part of its duration
+            exchange.timed.started_at += waited_seconds  # the gate's wait is no part of its duration
             exchange.timed.status = 101
         await exchange.worker.aclose()
         while True:
@@ -159,6 +159,15 @@ class Relay(ABC):
                     await activity.wait_idle()
                 except asyncio.CancelledError:  # the connection has closed, which is a normal end of the run
                     return
+
+
+async def _outwait_thinking(activity: MessageActivity, kind: Kind) -> float:
+    """Give a new connection time for its first token, unless its kind falls idle. Return the time that this added."""
+    seconds = 0.0 if kind.is_quick else THINKING_SECONDS
+    if isinstance(activity, SocketActivity):
+        return 0.0 if kind.replies_late else await activity.outwait_opening(seconds, kind.replied_late)
+    await asyncio.sleep(seconds)
+    return seconds
 
 
 class AgentRelay(Relay):
