@@ -8,8 +8,8 @@ from pathlib import Path
 
 import numpy as np
 
-from agentscaler.cli.cluster import CliError
-from agentscaler.cli.formatting import age
+from agentscaler.cli.common.cluster import CliError
+from agentscaler.cli.common.formatting import age
 from agentscaler.simulate.traces.recording import Rates, Recording
 from agentscaler.simulate.traces.table import Floats, TraceError
 from agentscaler.simulate.traces.trace import read

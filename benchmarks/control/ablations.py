@@ -32,70 +32,80 @@ _RANDOM_FULL = x.random_agents(Kind.POOL_429, Kind.CPU_LIMIT, Kind.LOOP)
 
 ABLATIONS: dict[str, tuple[Ablation, ...]] = {
     "Capacity": (
-        Ablation("the concurrency ceiling", {"estimators.curve.ceiling": Returns(None)}, (_POOL, _POOL_BURST)),
+        Ablation(
+            "the concurrency ceiling", {"estimators.concurrency.curve.ceiling": Returns(None)}, (_POOL, _POOL_BURST)
+        ),
         Ablation(
             "planning only for trusted runs",
             {"sizing.exploration.trusted_replicas": Returns(1)},
             (_POOL_BURST, _RANDOM_POOLS),
         ),
-        Ablation("open provider calls", {"estimators.knee.update": Argument(0)}, (_RANDOM_ASYNC, _RANDOM_POOLS)),
+        Ablation(
+            "open provider calls", {"estimators.concurrency.knee.update": Argument(0)}, (_RANDOM_ASYNC, _RANDOM_POOLS)
+        ),
         Ablation("the scout", {"sizing.exploration.scout_runs": Returns(None)}, (_RANDOM_ASYNC,)),
         Ablation(
             "the direct signs of a full pod",
-            {"estimators.fullness.learn_fullness": Argument(1)},
+            {"estimators.concurrency.fullness.learn_fullness": Argument(1)},
             (_RANDOM_FULL, x.CPU_LIMIT),
         ),
         Ablation("the reserve at a ceiling", {"sizing.replicas.RESERVE_AT_CEILING": 0.0}, (_RANDOM_POOLS,)),
         Ablation(
             "admitting runs above the ceiling",
-            {"estimators.capacity.worker_cap": Argument(0, ("state", "capacity", "ceiling"))},
+            {"estimators.concurrency.capacity.worker_cap": Argument(0, ("state", "capacity", "ceiling"))},
             (scenario("pool-removed"),),
         ),
         Ablation(
             "a horizon that follows the run time",
-            {"estimators.cohorts.horizon": Returns(None)},
+            {"estimators.concurrency.cohorts.horizon": Returns(None)},
             (scenario("pool-appears"), x.LONG_RUNS_POOL),
         ),
         Ablation(
             "limiting the evidence of one cohort",
-            {"estimators.curve.ONE_COHORT": NEVER},
+            {"estimators.concurrency.curve.ONE_COHORT": NEVER},
             (_ALTERNATING, scenario("long-batches")),
         ),
-        Ablation("limiting old evidence", {"estimators.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
-        Ablation("the cap for a shared bottleneck", {"estimators.bottleneck.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)),
+        Ablation("limiting old evidence", {"estimators.concurrency.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
+        Ablation(
+            "the cap for a shared bottleneck", {"estimators.concurrency.bottleneck.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)
+        ),
         Ablation(
             "the limit on total concurrency",
-            {"estimators.bottleneck._may_limit": Returns(False)},
+            {"estimators.concurrency.bottleneck._may_limit": Returns(False)},
             (x.random_agents(Kind.THRASHING, count=2),),
         ),
         Ablation(
             "pods for runs that pile up",
-            {"estimators.bottleneck.pile_up_replicas": Returns(0)},
+            {"estimators.concurrency.bottleneck.pile_up_replicas": Returns(0)},
             (scenario("pool-appears"),),
         ),
         Ablation(
-            "steering by the latency objective", {"estimators.experiment.replicas": Returns(0)}, (x.TIGHT_LATENCY,)
+            "steering by the latency objective", {"estimators.slo.experiment.replicas": Returns(0)}, (x.TIGHT_LATENCY,)
         ),
     ),
     "Replicas": (
         Ablation(
             "scale-out for a jump in arrivals",
-            {"estimators.load._coming": Returns(0.0)},
+            {"estimators.demand.load._coming": Returns(0.0)},
             (_HEALTHY_BURST, _POOL_BURST, _RANDOM_POOLS),
         ),
-        Ablation("the mean of three scrapes", {"estimators.load.MEAN_SECONDS": 1.0}, (x.STEADY_8, _RANDOM_ASYNC)),
+        Ablation(
+            "the mean of three scrapes", {"estimators.demand.load.MEAN_SECONDS": 1.0}, (x.STEADY_8, _RANDOM_ASYNC)
+        ),
         Ablation("the reserve", {"sizing.replicas.RESERVE": 0.0}, _LOADS),
         Ablation("headroom", {"sizing.replicas.SPARE": 0.0}, _LOADS),
         Ablation("less headroom for long runs", {"sizing.replicas._turnover": Returns(1.0)}, (x.TASKS_8,)),
-        Ablation("learning from late runs", {"estimators.objectives.PRIOR_SECONDS": NEVER}, (x.MLARGE_8,)),
+        Ablation("learning from late runs", {"estimators.slo.objectives.PRIOR_SECONDS": NEVER}, (x.MLARGE_8,)),
         Ablation("scale-out ahead of a rising load", {"sizing.replicas.MAX_RISE": 0.0}, (x.BURSTY,)),
-        Ablation("scale-out for a surge", {"estimators.load.SURGE_GROWTH": 0.0}, (x.RAMP, x.WAVES_8)),
+        Ablation("scale-out for a surge", {"estimators.demand.load.SURGE_GROWTH": 0.0}, (x.RAMP, x.WAVES_8)),
         Ablation(
-            "fewer pods for a queue of short runs", {"estimators.load.QUEUE_DRAIN_SECONDS": 1e-9}, (x.SHORT_RUNS_8,)
+            "fewer pods for a queue of short runs",
+            {"estimators.demand.load.QUEUE_DRAIN_SECONDS": 1e-9},
+            (x.SHORT_RUNS_8,),
         ),
         Ablation(
             "counting starting pods in a surge",
-            {"estimators.load._share_without_pods": Returns(1.0)},
+            {"estimators.demand.load._share_without_pods": Returns(1.0)},
             (x.WAVES_8, x.SLOW_START_8),
         ),
         Ablation(
@@ -112,46 +122,58 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             (x.SLOW_START_8, x.SLOW_LULLS),
         ),
         Ablation("the tolerance band", {"sizing.replicas.BAND": 0.0}, (x.BURSTY,)),
-        Ablation("protection of long runs", {"estimators.drain.CUT_SHARE": NEVER}, (x.TASKS_8,)),
+        Ablation("protection of long runs", {"estimators.removal.drain.CUT_SHARE": NEVER}, (x.TASKS_8,)),
     ),
     "Routing": (
-        Ablation("headroom for separate queues", {"estimators.routing.SEPARATE_QUEUES": NEVER}, (x.BURSTY_RANDOM_8,)),
-        Ablation("more of it after late runs", {"estimators.routing.MAX_CAUTION": 1.0}, (x.BURSTY_RANDOM_8,)),
-        Ablation("the minimum utilization", {"estimators.routing.MIN_UTILIZATION": 0.01}, (x.ONE_WORKER,)),
-        Ablation("no pods that get no traffic", {"estimators.routing.UNEVEN_SECONDS": NEVER}, (scenario("pinned"),)),
+        Ablation(
+            "headroom for separate queues", {"estimators.demand.routing.SEPARATE_QUEUES": NEVER}, (x.BURSTY_RANDOM_8,)
+        ),
+        Ablation("more of it after late runs", {"estimators.demand.routing.MAX_CAUTION": 1.0}, (x.BURSTY_RANDOM_8,)),
+        Ablation("the minimum utilization", {"estimators.demand.routing.MIN_UTILIZATION": 0.01}, (x.ONE_WORKER,)),
+        Ablation(
+            "no pods that get no traffic", {"estimators.demand.routing.UNEVEN_SECONDS": NEVER}, (scenario("pinned"),)
+        ),
     ),
     "Workers and memory": (
-        Ablation("admitting a burst above 64 runs", {"estimators.capacity.BURST_FACTOR": 0}, (_RANDOM_ASYNC,)),
-        Ablation("the minimum gain in workers", {"sizing.workers.MIN_GAIN": 1.0}, (x.HEAVY_STEADY,)),
-        Ablation("the reserve for a large run", {"estimators.fit.fit_with_outlier": Returns(None)}, _HEAVY),
-        Ablation("a reserve for unseen peaks", {"estimators.fit.TAIL_FACTOR": 1.0}, _HEAVY),
-        Ablation("a larger reserve in a new service", {"estimators.fit.TAIL_WARM_UP_SECONDS": 1.0}, _HEAVY),
         Ablation(
-            "fewer workers after OOM kills", {"estimators.fit.KILL_FACTOR": 1.0}, (x.HEAVY_STEADY, x.SUDDEN_GROWTH)
+            "admitting a burst above 64 runs", {"estimators.concurrency.capacity.BURST_FACTOR": 0}, (_RANDOM_ASYNC,)
         ),
-        Ablation("the budget for OOM kills", {"estimators.fit.KILL_BUDGET": 0.0}, _HEAVY),
+        Ablation("the minimum gain in workers", {"sizing.workers.MIN_GAIN": 1.0}, (x.HEAVY_STEADY,)),
+        Ablation("the reserve for a large run", {"estimators.memory.fit.fit_with_outlier": Returns(None)}, _HEAVY),
+        Ablation("a reserve for unseen peaks", {"estimators.memory.fit.TAIL_FACTOR": 1.0}, _HEAVY),
+        Ablation("a larger reserve in a new service", {"estimators.memory.fit.TAIL_WARM_UP_SECONDS": 1.0}, _HEAVY),
         Ablation(
-            "the steepest plausible memory line", {"estimators.footprint.steepest_line": Argument(1)}, (x.LATE_SAMPLES,)
+            "fewer workers after OOM kills",
+            {"estimators.memory.fit.KILL_FACTOR": 1.0},
+            (x.HEAVY_STEADY, x.SUDDEN_GROWTH),
+        ),
+        Ablation("the budget for OOM kills", {"estimators.memory.fit.KILL_BUDGET": 0.0}, _HEAVY),
+        Ablation(
+            "the steepest plausible memory line",
+            {"estimators.memory.footprint.steepest_line": Argument(1)},
+            (x.LATE_SAMPLES,),
         ),
         Ablation(
             "allowing for late memory samples",
-            {"estimators.footprint.MEMORY_LAG_SECONDS": 0.0},
+            {"estimators.memory.footprint.MEMORY_LAG_SECONDS": 0.0},
             (x.LATE_SAMPLES, x.LATE_SAMPLES_STEP),
         ),
         Ablation(
             "detecting that runs have grown",
-            {"estimators.footprint._current_run_bytes": Argument(1, ("run",))},
+            {"estimators.memory.footprint._current_run_bytes": Argument(1, ("run",))},
             (x.SUDDEN_GROWTH, x.STEEP_GROWTH),
         ),
         Ablation(
-            "following a drift in the size of runs", {"estimators.footprint.DRIFT_SAMPLES": 1e-9}, (x.SLOW_GROWTH,)
+            "following a drift in the size of runs",
+            {"estimators.memory.footprint.DRIFT_SAMPLES": 1e-9},
+            (x.SLOW_GROWTH,),
         ),
         Ablation(
             "detecting memory that does not follow runs",
-            {"estimators.footprint.UNRESPONSIVE": 0.0},
+            {"estimators.memory.footprint.UNRESPONSIVE": 0.0},
             (scenario("page-cache"),),
         ),
-        Ablation("a share of memory that runs always get", {"estimators.fit.RUN_SHARE": 0.0}, (x.LARGE_BASE,)),
+        Ablation("a share of memory that runs always get", {"estimators.memory.fit.RUN_SHARE": 0.0}, (x.LARGE_BASE,)),
     ),
     "Provider failures": (
         Ablation(
@@ -161,7 +183,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation("scale-out in a partial outage", {"constraints.limits.DEGRADED_GROWTH": 1}, (x.PARTIAL_OUTAGE,)),
         Ablation(
-            "holding capacity while runs fail", {"estimators.objectives.budget_burns": Returns(False)}, (x.RATE_LIMIT,)
+            "holding capacity while runs fail",
+            {"estimators.slo.objectives.budget_burns": Returns(False)},
+            (x.RATE_LIMIT,),
         ),
     ),
     "Cache": (

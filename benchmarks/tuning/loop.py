@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final
 
-from agentscaler.cli.manifest import policy_of
+from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.settings import Settings

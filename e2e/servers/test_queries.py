@@ -14,7 +14,7 @@ import requests
 import yaml
 
 from agentscaler.catalog.metrics import CohortMetrics, Metric, MetricKind, Metrics, gauge
-from agentscaler.cli.backtest_history import Archive, period
+from agentscaler.cli.simulation.backtest_history import Archive, period
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
-from agentscaler.cli.replay import parse, replayed
+from agentscaler.cli.inspection.replay import parse, replayed
 from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.operator_settings import OperatorSettings, SettingsError, load
+from agentscaler.process.operator_settings import OperatorSettings, SettingsError, load
 
 SERVER = {"prometheus": {"default": {"url": "http://prometheus:9090"}}}
 

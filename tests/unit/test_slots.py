@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 
-from agentscaler import slots
-from agentscaler.slots import Slots
+from agentscaler.tasks import slots
+from agentscaler.tasks.slots import Slots
 
 
 class Work:

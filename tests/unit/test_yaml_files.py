@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import yaml
 
-from agentscaler.cli.cluster import CliError
-from agentscaler.cli.manifest import policy_of, read_manifest
-from agentscaler.cli.replay import parse, read
-from agentscaler.operator_settings import load
-from agentscaler.yaml_files import documents
+from agentscaler.cli.common.cluster import CliError
+from agentscaler.cli.common.manifest import policy_of, read_manifest
+from agentscaler.cli.inspection.replay import parse, read
+from agentscaler.files.yaml_files import documents
+from agentscaler.process.operator_settings import load
 from tests.support.api.corpus import owned
 
 MANIFEST = """\

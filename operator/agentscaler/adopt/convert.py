@@ -12,7 +12,7 @@ from agentscaler.adopt.scaled_object import convert_scaled_object
 from agentscaler.api.crd import KIND, MAX_LABEL_LENGTH
 from agentscaler.api.target import DEFAULT_API_VERSION, DEFAULT_KIND
 from agentscaler.api.values import DNS_LABEL
-from agentscaler.manifest_objects import at, name_of, namespace_of, title
+from agentscaler.files.manifest_objects import at, name_of, namespace_of, title
 
 _CONVERTERS: Final = {"HorizontalPodAutoscaler": convert_hpa, "ScaledObject": convert_scaled_object}
 _KEDA_LABEL: Final = "scaledobject.keda.sh/name"

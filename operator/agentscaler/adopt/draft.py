@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from agentscaler.api.crd import API_VERSION, KIND
 from agentscaler.api.spec import MAX_REPLICAS, SpecError, parse_spec
-from agentscaler.yaml_files import dumped
+from agentscaler.files.yaml_files import dumped
 
 Body = dict[str, Any]
 

@@ -13,10 +13,12 @@ import typer
 
 from agentscaler import __version__
 from agentscaler.api import crd
-from agentscaler.cli.adopt import adopt
-from agentscaler.cli.backtest import backtest
-from agentscaler.cli.cluster import CliError, Cluster
-from agentscaler.cli.common_options import (
+from agentscaler.cli.adoption.adopt import adopt
+from agentscaler.cli.adoption.gate_patch import print_patch
+from agentscaler.cli.adoption.handover import handover
+from agentscaler.cli.adoption.inject import inject
+from agentscaler.cli.common.cluster import CliError, Cluster
+from agentscaler.cli.common.common_options import (
     NOT_YET,
     SERVICE,
     Kubeconfig,
@@ -28,21 +30,19 @@ from agentscaler.cli.common_options import (
     answered,
     fail,
 )
-from agentscaler.cli.explain import explained, from_record, from_status
-from agentscaler.cli.formatting import console, only_status
-from agentscaler.cli.gate_patch import print_patch
-from agentscaler.cli.handover import handover
-from agentscaler.cli.history import history
-from agentscaler.cli.inject import inject
-from agentscaler.cli.objectives import objective_rows, objective_table
-from agentscaler.cli.operator_records import Found, overviews, records
-from agentscaler.cli.pod_size import print_size, size_json, size_of
-from agentscaler.cli.replay import replay
+from agentscaler.cli.common.formatting import console, only_status
+from agentscaler.cli.common.operator_records import Found, overviews, records
+from agentscaler.cli.common.switches import Command, Group
+from agentscaler.cli.inspection.explain import explained, from_record, from_status
+from agentscaler.cli.inspection.history import history
+from agentscaler.cli.inspection.objectives import objective_rows, objective_table
+from agentscaler.cli.inspection.pod_size import print_size, size_json, size_of
+from agentscaler.cli.inspection.replay import replay
+from agentscaler.cli.inspection.status import row, signal_table, stalled_lines, table
+from agentscaler.cli.inspection.status_watch import Frame, frame, watch
 from agentscaler.cli.run import LogFormat, run_operator
-from agentscaler.cli.simulate import TakesSeveralValues, simulate
-from agentscaler.cli.status import row, signal_table, stalled_lines, table
-from agentscaler.cli.status_watch import Frame, frame, watch
-from agentscaler.cli.switches import Command, Group
+from agentscaler.cli.simulation.backtest import backtest
+from agentscaler.cli.simulation.simulate import TakesSeveralValues, simulate
 from agentscaler.gate import command as gate_command
 
 app = typer.Typer(

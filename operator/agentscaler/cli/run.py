@@ -9,7 +9,7 @@ from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
-from agentscaler.cli.cluster import CliError
+from agentscaler.cli.common.cluster import CliError
 
 
 class LogFormat(StrEnum):
@@ -53,7 +53,7 @@ def run_operator(
     # Importing kopf and the operator takes a second, which the other commands should not pay.
     from prometheus_client import disable_created_metrics  # noqa: PLC0415
 
-    from agentscaler import app, operator_settings  # noqa: PLC0415
+    from agentscaler.process import app, operator_settings  # noqa: PLC0415
 
     overrides = {name: value for name, value in flags.items() if value is not None}
     try:

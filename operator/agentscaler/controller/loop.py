@@ -51,8 +51,8 @@ from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import Store
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.history import History
-from agentscaler.slots import Slots
 from agentscaler.stored.decision_records import Records
+from agentscaler.tasks.slots import Slots
 from agentscaler.telemetry.metrics import Telemetry
 
 MAX_CONCURRENT_RECONCILES: Final = 64

@@ -22,10 +22,10 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import limits
 from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides
 from agentscaler.core.constraints.schedules import apply_schedules
-from agentscaler.core.estimators import queue, sleep
-from agentscaler.core.estimators.capacity import trusted_runs
-from agentscaler.core.estimators.drain import tokens_after
-from agentscaler.core.estimators.nesting import extra_runs
+from agentscaler.core.estimators.concurrency.capacity import trusted_runs
+from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.estimators.memory.nesting import extra_runs
+from agentscaler.core.estimators.removal.drain import tokens_after
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.explanation.report import conditions, diagnose, hpa_replicas, reason_and_summary
 from agentscaler.core.learn import build_context

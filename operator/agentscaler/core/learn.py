@@ -6,21 +6,21 @@ from collections.abc import Callable
 from typing import Any
 
 from agentscaler.core.constraints.modes import requested_replicas, track_replica_requests
-from agentscaler.core.estimators import queue, sleep
-from agentscaler.core.estimators.bottleneck import learn_backlog
-from agentscaler.core.estimators.capacity import learn_capacity, remember_runs
-from agentscaler.core.estimators.cohorts import gather_cohort
-from agentscaler.core.estimators.experiment import learn_experiment
-from agentscaler.core.estimators.fit import learn_kills
-from agentscaler.core.estimators.footprint import learn_footprint, watch_growth
-from agentscaler.core.estimators.leak import learn_leak, watch_climb
-from agentscaler.core.estimators.load import measure_work
-from agentscaler.core.estimators.misses import watch_crashes, watch_misses
-from agentscaler.core.estimators.objectives import count_ended, count_late
+from agentscaler.core.estimators.concurrency.bottleneck import learn_backlog
+from agentscaler.core.estimators.concurrency.capacity import learn_capacity, remember_runs
+from agentscaler.core.estimators.concurrency.cohorts import gather_cohort
+from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.estimators.demand.load import measure_work
+from agentscaler.core.estimators.demand.routing import learn_routing
+from agentscaler.core.estimators.memory.fit import learn_kills
+from agentscaler.core.estimators.memory.footprint import learn_footprint, watch_growth
+from agentscaler.core.estimators.memory.leak import learn_leak, watch_climb
+from agentscaler.core.estimators.memory.usage import learn_usage
 from agentscaler.core.estimators.provider import watch_provider
-from agentscaler.core.estimators.routing import learn_routing
+from agentscaler.core.estimators.slo.experiment import learn_experiment
+from agentscaler.core.estimators.slo.misses import watch_crashes, watch_misses
+from agentscaler.core.estimators.slo.objectives import count_ended, count_late
 from agentscaler.core.estimators.startup import learn_startup
-from agentscaler.core.estimators.usage import learn_usage
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import RATE_SECONDS, Health, Observation, SignalName
 from agentscaler.core.model.policy import Policy

@@ -12,9 +12,9 @@ import json
 from copy import deepcopy
 from typing import Final
 
+from agentscaler.files.manifest_objects import Body, at, name_of, same_namespace
 from agentscaler.inject.stream import Stream
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
-from agentscaler.manifest_objects import Body, at, name_of, same_namespace
 
 LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from agentscaler.files.manifest_objects import Body, name_of, namespace_of
+from agentscaler.files.yaml_files import dumped
 from agentscaler.inject.stream import Stream
-from agentscaler.manifest_objects import Body, name_of, namespace_of
-from agentscaler.yaml_files import dumped
 
 
 def component(stream: Stream) -> str:

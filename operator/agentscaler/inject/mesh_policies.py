@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from agentscaler.manifest_objects import Body, at, namespace_of, same_namespace, selects, title
+from agentscaler.files.manifest_objects import Body, at, namespace_of, same_namespace, selects, title
 from agentscaler.sidecar.args import ADMIN_PORT
 
 _ROOT_NAMESPACE: Final = "istio-system"

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from agentscaler.files.manifest_objects import Body, at, namespace_of, same_namespace, selects, title
 from agentscaler.inject.ports import tcp_ports
-from agentscaler.manifest_objects import Body, at, namespace_of, same_namespace, selects, title
 from agentscaler.sidecar.args import ADMIN_PORT
 from agentscaler.sidecar.container import ADMIN_PORT_NAME
 

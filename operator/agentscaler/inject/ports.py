@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from agentscaler.manifest_objects import Body, at, same_namespace, selects
+from agentscaler.files.manifest_objects import Body, at, same_namespace, selects
 
 
 def served_port(workload: Body, agent: Body, objects: Sequence[Body]) -> int | None:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 import yaml
 
-from agentscaler.yaml_files import documents, dumped, objects_in, syntax_error
+from agentscaler.files.yaml_files import documents, dumped, objects_in, syntax_error
 
 Body = dict[str, Any]
 

@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Any, Final, NamedTuple
 
+from agentscaler.files.manifest_objects import Body, at, name_of, same_namespace, title
 from agentscaler.inject.ports import is_for_metrics, service_ports
 from agentscaler.inject.stream import InjectError
-from agentscaler.manifest_objects import Body, at, name_of, same_namespace, title
 from agentscaler.sidecar.container import HTTP2
 
 KINDS: Final = ("Ingress", "GRPCRoute")

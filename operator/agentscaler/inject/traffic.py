@@ -11,10 +11,10 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final
 
+from agentscaler.files.manifest_objects import Body, at, title
 from agentscaler.inject import mesh_policies, network_policies
 from agentscaler.inject.ports import pod_ports, serves, services_of, target_of, tcp_ports
 from agentscaler.inject.stream import InjectError
-from agentscaler.manifest_objects import Body, at, title
 from agentscaler.sidecar.args import LISTEN_PORT
 from agentscaler.sidecar.running import args_of
 

@@ -13,6 +13,7 @@ from agentscaler.api.crd import KIND
 from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.target import DEFAULT_KIND
+from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
 from agentscaler.inject import suitability
 from agentscaler.inject.gate_patch import unfollowed
 from agentscaler.inject.ports import names_of, served_port, tcp_ports
@@ -21,7 +22,6 @@ from agentscaler.inject.traffic import POLICY_KINDS, route_to_gate
 from agentscaler.kube.manifests.owned_objects import SETTINGS_VOLUME, WORKERS_KEY, equip, settings_name
 from agentscaler.kube.read.conflicts import replicas_mode
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
-from agentscaler.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
 from agentscaler.policy.choices import workers_variable
 from agentscaler.sidecar.container import GateError
 from agentscaler.sidecar.egress import assumed_url_warning, assumed_variables

@@ -12,8 +12,8 @@ from types import MappingProxyType
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
+from agentscaler.files.manifest_objects import Body, at
 from agentscaler.gate.agent_proxy import copy_name
-from agentscaler.manifest_objects import Body, at
 
 ConfigMaps = Mapping[str, Mapping[str, Any]]
 """The `data` of ConfigMaps, by their names."""

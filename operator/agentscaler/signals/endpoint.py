@@ -19,7 +19,7 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.lane import Lane
 from agentscaler.signals.query import rules
 from agentscaler.signals.query.promql import NEEDS_QUOTES, is_classic
-from agentscaler.slots import Slots
+from agentscaler.tasks.slots import Slots
 
 THREADS: Final = 4
 """Concurrent queries per server. Prometheus' default limit is 20 for all of its clients together."""

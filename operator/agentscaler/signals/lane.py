@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 
 from cachetools import TTLCache
 
-from agentscaler.slots import Slots
+from agentscaler.tasks.slots import Slots
 
 THREADS: Final = 8
 """More would fill the query queue of Prometheus, in which the shared queries then wait too."""

@@ -9,7 +9,7 @@ import numpy as np
 
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.decide import decide
-from agentscaler.core.estimators.capacity import lowest_ceiling
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from math import inf, isfinite
 
-from agentscaler.core.estimators.capacity import lowest_ceiling
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
 from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate import policies
 from agentscaler.simulate.baselines.clairvoyant import clairvoyant_hours

@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS, ESSENTIAL, IN_STATUS
-from agentscaler.core.estimators.capacity import lowest_ceiling
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
 from agentscaler.core.explanation.report import UNMEASURED
 from agentscaler.core.model import values
 from agentscaler.core.model.decision import Decision, Diagnosis

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
-from agentscaler.core.estimators.queue import is_waking
+from agentscaler.core.estimators.demand.queue import is_waking
 from agentscaler.kube.client.errors import Problem
 from agentscaler.status.facts import Inputs, Outcome
 

@@ -13,7 +13,7 @@ import urllib3
 import yaml
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS
-from agentscaler.operator_settings import OperatorSettings
+from agentscaler.process.operator_settings import OperatorSettings
 from harness.cluster import ControlPlane
 from harness.process import wait_until
 from tests.support.app.process import SLOW_SECONDS, agent, allow, as_rbac, exists, running

@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app
-from agentscaler.yaml_files import documents, dumped
+from agentscaler.files.yaml_files import documents, dumped
 from harness.cluster import ControlPlane
 from tests.support.adopt.manifests import BEHAVIOR, QUEUES, TARGET, cron, hpa, scaled_object
 from tests.support.inject.manifests import DEPLOYMENT

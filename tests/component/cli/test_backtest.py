@@ -12,7 +12,8 @@ import pytest
 import yaml
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app, backtest_history, backtest_run
+from agentscaler.cli import app
+from agentscaler.cli.simulation import backtest_history, backtest_run
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, STEP_SECONDS, Stage

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler.cli.operator_records import Found
+from agentscaler.cli.common.operator_records import Found
 from agentscaler.core.model.observation import SignalName
 from tests.support.cli.invocation import invoke
 from tests.support.controller.stage import Stage

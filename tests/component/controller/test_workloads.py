@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
-from agentscaler.cli.backtest_service import service
-from agentscaler.cli.cluster import Cluster
+from agentscaler.cli.common.cluster import Cluster
+from agentscaler.cli.simulation.backtest_service import service
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS, SERVICES

@@ -9,7 +9,6 @@ from contextlib import asynccontextmanager
 import pytest
 from aiohttp import web
 
-from agentscaler import slots
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import Metric, MetricKind
 from agentscaler.core.model.observation import Health, SignalName
@@ -21,6 +20,7 @@ from agentscaler.signals.quarantine import PIECES, REMEMBERED_SECONDS
 from agentscaler.signals.query import parts
 from agentscaler.signals.query.plan import Query
 from agentscaler.signals.query.request import Override
+from agentscaler.tasks import slots
 from harness.prometheus import Prometheus
 from tests.support.signals.fake import UID, Clock
 from tests.support.signals.proxies import in_front_of

@@ -17,7 +17,7 @@ from statistics import fmean
 from typing import Any, NamedTuple
 
 from agentscaler.api.conditions import ConditionType
-from agentscaler.cli.manifest import policy_of
+from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, MAX_SPEED, Cohort, Level
 from agentscaler.core.model.decision import Decision

@@ -5,7 +5,7 @@ from typing import Any
 from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app
-from agentscaler.yaml_files import documents, objects_in
+from agentscaler.files.yaml_files import documents, objects_in
 
 WEB = ("--deployment=web",)
 

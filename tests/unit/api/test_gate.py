@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from agentscaler.api.spec import parse_spec
-from agentscaler.cli.cluster import CliError
-from agentscaler.cli.manifest import spec_of
+from agentscaler.cli.common.cluster import CliError
+from agentscaler.cli.common.manifest import spec_of
 from agentscaler.gate.command import build_parser
 from agentscaler.kube.manifests import owned_objects, template_identity
 from agentscaler.policy.resolve import resolve

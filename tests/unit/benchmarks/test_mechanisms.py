@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agentscaler.core.estimators import objectives
+from agentscaler.core.estimators.slo import objectives
 from agentscaler.core.sizing import replicas
 from agentscaler.simulate.engine.model import Routing, Variant
 from agentscaler.simulate.run import prepare, simulate
@@ -74,7 +74,7 @@ def test_an_override_reaches_importers_and_is_undone_after_an_exception() -> Non
         inside.extend([vars(replicas)["caution"], objectives.caution])
         raise KeyError
 
-    with pytest.raises(KeyError), applied(patches({"estimators.objectives.caution": stub})):
+    with pytest.raises(KeyError), applied(patches({"estimators.slo.objectives.caution": stub})):
         fail()
     assert inside == [stub, stub]
     assert vars(replicas)["caution"] is objectives.caution is shipped
@@ -94,7 +94,8 @@ def test_an_override_does_not_share_memoized_results_with_the_full_core() -> Non
     variant = Variant(routing=Routing.RANDOM).with_workers(1)
     case = prepare(Profile(steady(0.2, 900), 30).trace(0), variant, 0, reference=False)
     full, changed, again = (
-        simulate(case, With(**values)).mean_pods for values in ({}, {"estimators.routing.MIN_UTILIZATION": 0.05}, {})
+        simulate(case, With(**values)).mean_pods
+        for values in ({}, {"estimators.demand.routing.MIN_UTILIZATION": 0.05}, {})
     )
     assert full == again < changed
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from agentscaler.cli.formatting import clock
-from agentscaler.cli.history import changes, merged, table, wide_table
+from agentscaler.cli.common.formatting import clock
+from agentscaler.cli.inspection.history import changes, merged, table, wide_table
 from agentscaler.status.document import rfc3339
 from agentscaler.stored.decision_records import to_json
 from tests.support.cli.output import printed

@@ -18,8 +18,8 @@ from aiohttp import WSMsgType, web
 from typer.testing import CliRunner
 
 from agentscaler.cli import app
-from agentscaler.cli.cluster import Cluster
-from agentscaler.cli.operator_records import DEFAULT_SERVICE, records
+from agentscaler.cli.common.cluster import Cluster
+from agentscaler.cli.common.operator_records import DEFAULT_SERVICE, records
 
 RECORD = {"decision": {"current": 1, "settings": 2}}
 

@@ -13,11 +13,11 @@ from typer.testing import CliRunner
 
 from agentscaler.api import crd
 from agentscaler.cli import app
-from agentscaler.cli.explain import explained, from_record, from_status
-from agentscaler.cli.pod_size import TITLE
-from agentscaler.cli.status import row, signal_table, stalled_lines, table
+from agentscaler.cli.inspection.explain import explained, from_record, from_status
+from agentscaler.cli.inspection.pod_size import TITLE
+from agentscaler.cli.inspection.status import row, signal_table, stalled_lines, table
 from agentscaler.core.decide import decide
-from agentscaler.core.estimators.footprint import MIN_RUN_BYTES
+from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Policy

@@ -14,9 +14,10 @@ import yaml
 from typer.core import TyperCommand
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app, simulate_run
-from agentscaler.cli.simulate import TakesSeveralValues
-from agentscaler.cli.simulate_options import RoutingChoice, ValuesChoice
+from agentscaler.cli import app
+from agentscaler.cli.simulation import simulate_run
+from agentscaler.cli.simulation.simulate import TakesSeveralValues
+from agentscaler.cli.simulation.simulate_options import RoutingChoice, ValuesChoice
 from agentscaler.simulate.engine.model import Routing
 from agentscaler.simulate.traces.columns import Values
 from tests.support.api.corpus import owned

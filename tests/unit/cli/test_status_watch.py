@@ -5,8 +5,8 @@ from unittest.mock import Mock
 
 import pytest
 
-from agentscaler.cli.cluster import CliError
-from agentscaler.cli.status_watch import frame, rendered, watch
+from agentscaler.cli.common.cluster import CliError
+from agentscaler.cli.inspection.status_watch import frame, rendered, watch
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Policy

@@ -12,7 +12,6 @@ from unittest.mock import Mock
 import pytest
 from kubernetes import client
 
-from agentscaler import slots
 from agentscaler.controller import loop
 from agentscaler.controller.decide import decisions
 from agentscaler.controller.observe import wrong_framework
@@ -33,6 +32,7 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.endpoint import THREADS, Endpoint, OfObject
 from agentscaler.signals.query.request import SignalRequest
+from agentscaler.tasks import slots
 from tests.support.controller.fake_cluster import FakeCluster
 from tests.support.core.worlds import START, observe
 from tests.support.kube.workload_objects import POOL, workload

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.cli.manifest import policy_of
+from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE, Mode, ReplicaPolicy, WorkerPolicy

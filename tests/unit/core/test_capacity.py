@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.api.quantity import format_size
-from agentscaler.core.estimators.footprint import fitted_line
+from agentscaler.core.estimators.memory.footprint import fitted_line
 from agentscaler.core.learn import restore
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, SignalName

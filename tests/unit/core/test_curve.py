@@ -6,7 +6,7 @@ from math import exp, inf, log
 
 import pytest
 
-from agentscaler.core.estimators import curve, proof
+from agentscaler.core.estimators.concurrency import curve, proof
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.state import Capacity, ControllerState
 from tests.support.core.worlds import POLICY, START, Loop, observe

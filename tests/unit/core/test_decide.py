@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.estimators.load import MEAN_SECONDS
+from agentscaler.core.estimators.demand.load import MEAN_SECONDS
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import (

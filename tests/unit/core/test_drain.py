@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.drain import CUT_SHARE, cut_runs
+from agentscaler.core.estimators.removal.drain import CUT_SHARE, cut_runs
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.policy import ReplicaPolicy
 from agentscaler.core.model.settings import SettingName

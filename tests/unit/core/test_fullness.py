@@ -5,8 +5,8 @@ from math import log
 
 import pytest
 
-from agentscaler.core.estimators.capacity import Known, Source, known, lowest_ceiling
-from agentscaler.core.estimators.fullness import FIRST_HOLD_SECONDS
+from agentscaler.core.estimators.concurrency.capacity import Known, Source, known, lowest_ceiling
+from agentscaler.core.estimators.concurrency.fullness import FIRST_HOLD_SECONDS
 from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy

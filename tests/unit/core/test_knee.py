@@ -6,8 +6,8 @@ from math import inf
 
 import pytest
 
-from agentscaler.core.estimators import knee
-from agentscaler.core.estimators.capacity import known, lowest_ceiling
+from agentscaler.core.estimators.concurrency import knee
+from agentscaler.core.estimators.concurrency.capacity import known, lowest_ceiling
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.policy import WorkerPolicy

@@ -8,7 +8,7 @@ from math import inf, sin
 import pytest
 from rich.console import Console, Group
 
-from agentscaler.cli.pod_size import size_json, size_lines
+from agentscaler.cli.inspection.pod_size import size_json, size_lines
 from agentscaler.core.explanation.pod_size import PodSize, Resources, recommend_size
 from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.observation import Health

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.estimators.routing import SEPARATE_QUEUES
+from agentscaler.core.estimators.demand.routing import SEPARATE_QUEUES
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
 from agentscaler.core.model.state import Routing

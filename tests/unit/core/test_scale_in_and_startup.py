@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.estimators.drain import idle_pods
+from agentscaler.core.estimators.removal.drain import idle_pods
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.target import Pod

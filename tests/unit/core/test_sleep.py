@@ -10,7 +10,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.estimators.sleep import OVERLAP_SECONDS
+from agentscaler.core.estimators.demand.sleep import OVERLAP_SECONDS
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import (
     Behavior,

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.cli.manifest import policy_of
+from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.model.settings import Cache
 from agentscaler.core.model.state import ControllerState
 from agentscaler.stored import stored_memory

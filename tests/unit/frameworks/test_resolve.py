@@ -8,7 +8,7 @@ import pytest
 from rich.console import Console
 
 from agentscaler.catalog.metrics import Metrics
-from agentscaler.cli.explain import explained, from_status
+from agentscaler.cli.inspection.explain import explained, from_status
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode, QuantileObjective, Range
 from agentscaler.frameworks.registry import PRESETS

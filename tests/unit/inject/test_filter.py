@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 import yaml
 
-from agentscaler.yaml_files import documents, dumped
+from agentscaler.files.yaml_files import documents, dumped
 from tests.support.inject.filter import WEB, injected, run
 from tests.support.inject.manifests import CHART, CONFIG, DEPLOYMENT, POLICY, SERVICE, agent_deployment
 

@@ -14,7 +14,6 @@ import pytest
 from aiohttp import web
 from kubernetes import client
 
-from agentscaler import slots
 from agentscaler.kube.client.api import APPLY, MAX_LIST_BYTES, KubeApi, reads_within
 from agentscaler.kube.client.errors import (
     Conflict,
@@ -32,6 +31,7 @@ from agentscaler.kube.client.errors import (
 )
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, access
 from agentscaler.kube.client.token_bucket import TokenBucket
+from agentscaler.tasks import slots
 
 Responder = Callable[[web.Request], web.StreamResponse]
 

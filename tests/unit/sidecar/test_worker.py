@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from agentscaler.cli.cluster import CliError
-from agentscaler.cli.manifest import spec_of
+from agentscaler.cli.common.cluster import CliError
+from agentscaler.cli.common.manifest import spec_of
 from agentscaler.gate.command import gate
 from agentscaler.sidecar.container import GateError
 from agentscaler.sidecar.running import args_of

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.controller.resolve import REQUIRED
-from agentscaler.core.estimators import queue
+from agentscaler.core.estimators.demand import queue
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.evaluation.continuity import Continuity
 from tests.support.core.queue_worker import worker

@@ -5,8 +5,8 @@ import threading
 
 import pytest
 
-from agentscaler import slots
 from agentscaler.signals.lane import SLOW_SECONDS, THREADS, Lane
+from agentscaler.tasks import slots
 from tests.support.signals.fake import Clock
 
 

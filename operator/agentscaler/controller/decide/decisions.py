@@ -12,7 +12,7 @@ from agentscaler.controller.write_progress import recovered_tuning
 from agentscaler.core import commit as core
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.decide import decide
-from agentscaler.core.estimators.disruption import pods_at_risk
+from agentscaler.core.estimators.removal.disruption import pods_at_risk
 from agentscaler.core.learn import build_context, restore
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation

@@ -9,11 +9,11 @@ from functools import partial
 from typing import Final
 
 from agentscaler.api.conditions import Reason
-from agentscaler.background import BackgroundReads
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.signature import metrics_mismatch
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import SignalRequest
+from agentscaler.tasks.background import BackgroundReads
 
 FIRST_CHECK_SECONDS: Final = 60.0
 """How long scraped pods may export nothing. Some agents export a metric only after its first event."""

@@ -13,10 +13,16 @@ from typing import NamedTuple
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import window
-from agentscaler.core.estimators import background, bottleneck, crowding, experiment, provider, queue, sleep
-from agentscaler.core.estimators.admission import burst_workers
-from agentscaler.core.estimators.capacity import lowest_ceiling, most_workers, worker_cap
-from agentscaler.core.estimators.drain import (
+from agentscaler.core.estimators import provider
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, most_workers, worker_cap
+from agentscaler.core.estimators.demand import background, queue, sleep
+from agentscaler.core.estimators.demand.admission import burst_workers
+from agentscaler.core.estimators.demand.routing import reached_replicas
+from agentscaler.core.estimators.memory import crowding
+from agentscaler.core.estimators.memory.fit import fit, is_memory_fixed
+from agentscaler.core.estimators.memory.leak import fit_of_kept_pod, restorable_workers
+from agentscaler.core.estimators.removal.drain import (
     cut_runs,
     drainable_pods,
     idle_pods,
@@ -24,10 +30,8 @@ from agentscaler.core.estimators.drain import (
     leaving_pods,
     unstarted_replicas,
 )
-from agentscaler.core.estimators.fit import fit, is_memory_fixed
-from agentscaler.core.estimators.leak import fit_of_kept_pod, restorable_workers
-from agentscaler.core.estimators.objectives import budget_burns
-from agentscaler.core.estimators.routing import reached_replicas
+from agentscaler.core.estimators.slo import experiment
+from agentscaler.core.estimators.slo.objectives import budget_burns
 from agentscaler.core.estimators.startup import is_rollout_stalled, late_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import SignalName

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import TypeVar
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.estimators import sleep
+from agentscaler.core.estimators.demand import sleep
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.decision import BindingLimit
 from agentscaler.core.model.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range, ReplicaPolicy

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.core.estimators import bottleneck, crowding, experiment, latency, misses, provider
-from agentscaler.core.estimators.fit import is_memory_fixed
+from agentscaler.core.estimators import provider
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.memory import crowding
+from agentscaler.core.estimators.memory.fit import is_memory_fixed
+from agentscaler.core.estimators.slo import experiment, latency, misses
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import Health, SignalName

@@ -13,9 +13,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from math import ceil
 
-from agentscaler.core.estimators.capacity import lowest_ceiling
-from agentscaler.core.estimators.footprint import Line, fitted_line
-from agentscaler.core.estimators.usage import trends_upward
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
+from agentscaler.core.estimators.memory.footprint import Line, fitted_line
+from agentscaler.core.estimators.memory.usage import trends_upward
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target

@@ -8,10 +8,13 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import unknown_zone
-from agentscaler.core.estimators import background, bottleneck, crowding, experiment, misses, queue, sleep
-from agentscaler.core.estimators.capacity import ceiling, trusted_runs, worker_cap
-from agentscaler.core.estimators.fit import fit, is_memory_fixed, is_sized_above_objective
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.concurrency.capacity import ceiling, trusted_runs, worker_cap
+from agentscaler.core.estimators.demand import background, queue, sleep
+from agentscaler.core.estimators.memory import crowding
+from agentscaler.core.estimators.memory.fit import fit, is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.provider import hides_demand
+from agentscaler.core.estimators.slo import experiment, misses
 from agentscaler.core.estimators.startup import late_pod
 from agentscaler.core.explanation.leak import memory_leak
 from agentscaler.core.explanation.objectives import lacks_memory, objective_unreachable, objectives_met

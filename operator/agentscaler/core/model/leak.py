@@ -93,4 +93,4 @@ class PodMemory:
     terminating: bool
     held_bytes: float | None = None
     earlier_bytes: float | None = None
-    """The same value at the earlier time that `estimators.leak.lookback_seconds` gives."""
+    """The same value at the earlier time that `estimators.memory.leak.lookback_seconds` gives."""

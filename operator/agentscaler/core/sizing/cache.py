@@ -14,8 +14,8 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.constraints.modes import map_values
-from agentscaler.core.estimators.capacity import DEFAULT_WORKERS
-from agentscaler.core.estimators.fit import free_bytes
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
+from agentscaler.core.estimators.memory.fit import free_bytes
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode, Range

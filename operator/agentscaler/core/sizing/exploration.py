@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from math import ceil, sqrt
 
-from agentscaler.core.estimators.capacity import (
+from agentscaler.core.estimators.concurrency.capacity import (
     EXTRA_RUNS,
     STEP,
     Source,
@@ -19,9 +19,9 @@ from agentscaler.core.estimators.capacity import (
     known,
     trusted_runs,
 )
-from agentscaler.core.estimators.cohorts import applied_horizon
-from agentscaler.core.estimators.fit import fit_with_outlier
-from agentscaler.core.estimators.proof import is_doubtful
+from agentscaler.core.estimators.concurrency.cohorts import applied_horizon
+from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.estimators.memory.fit import fit_with_outlier
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.sizing.proposal import replicas_for

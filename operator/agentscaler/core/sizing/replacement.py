@@ -14,7 +14,7 @@ from math import ceil
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.leak import lookback_seconds, needs_witness, rounds_left, seconds_to_keep
+from agentscaler.core.estimators.memory.leak import lookback_seconds, needs_witness, rounds_left, seconds_to_keep
 from agentscaler.core.estimators.startup import late_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.leak import Leak, PodMemory, Replacement

@@ -22,11 +22,15 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.estimators import background, bottleneck, crowding, experiment, provider, queue, sleep
-from agentscaler.core.estimators.capacity import STEP, has_no_slack, trusted_runs
-from agentscaler.core.estimators.footprint import GROWN_FACTOR, grown_run_bytes
-from agentscaler.core.estimators.objectives import CAUTION, caution
-from agentscaler.core.estimators.routing import safe_concurrency
+from agentscaler.core.estimators import provider
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.concurrency.capacity import STEP, has_no_slack, trusted_runs
+from agentscaler.core.estimators.demand import background, queue, sleep
+from agentscaler.core.estimators.demand.routing import safe_concurrency
+from agentscaler.core.estimators.memory import crowding
+from agentscaler.core.estimators.memory.footprint import GROWN_FACTOR, grown_run_bytes
+from agentscaler.core.estimators.slo import experiment
+from agentscaler.core.estimators.slo.objectives import CAUTION, caution
 from agentscaler.core.estimators.startup import is_rollout_stalled, starting_pods
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.experiment import Objective

@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.capacity import DEFAULT_WORKERS, ceiling, most_workers, trusted_runs, worker_cap
-from agentscaler.core.estimators.fit import fit, fit_with_outlier
-from agentscaler.core.estimators.leak import restorable_workers
-from agentscaler.core.estimators.objectives import budget_burns
-from agentscaler.core.estimators.proof import is_doubtful
+from agentscaler.core.estimators.concurrency.capacity import (
+    DEFAULT_WORKERS,
+    ceiling,
+    most_workers,
+    trusted_runs,
+    worker_cap,
+)
+from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.estimators.memory.fit import fit, fit_with_outlier
+from agentscaler.core.estimators.memory.leak import restorable_workers
+from agentscaler.core.estimators.slo.objectives import budget_burns
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode

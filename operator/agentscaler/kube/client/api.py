@@ -24,7 +24,7 @@ from agentscaler.kube.client.errors import Forbidden, Gone, KubeError, Throttled
 from agentscaler.kube.client.leadership import TIMED_OUT, Fence, Leadership
 from agentscaler.kube.client.paths import Access
 from agentscaler.kube.client.token_bucket import TokenBucket
-from agentscaler.slots import Slots
+from agentscaler.tasks.slots import Slots
 
 APPLY: Final = "application/apply-patch+yaml"
 JSON: Final = "application/json-patch+json"

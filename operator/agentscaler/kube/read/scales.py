@@ -8,13 +8,13 @@ from functools import partial
 from math import inf
 from typing import NamedTuple
 
-from agentscaler.background import BackgroundReads, Read
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, Unavailable
 from agentscaler.kube.client.paths import Resource
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import with_scale
 from agentscaler.kube.watch.cache import View
+from agentscaler.tasks.background import BackgroundReads, Read
 
 
 def unset_count_field(error: KubeError) -> str:

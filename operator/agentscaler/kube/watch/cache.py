@@ -16,7 +16,6 @@ from functools import partial
 from math import inf
 from typing import Any, Final, Generic, NamedTuple, TypeVar
 
-from agentscaler.background import BackgroundReads, Read
 from agentscaler.kube.client.api import Listing, named, reads_within
 from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import KubeError, Unavailable
@@ -26,6 +25,7 @@ from agentscaler.kube.watch.reflector import Reflector
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.store import version_number
 from agentscaler.kube.watch.stream import Watcher
+from agentscaler.tasks.background import BackgroundReads, Read
 
 T = TypeVar("T")
 

@@ -9,11 +9,11 @@ from functools import partial
 from math import inf
 from typing import Any, Final
 
-from agentscaler.background import BackgroundReads
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, NotFound, Unavailable
 from agentscaler.kube.client.paths import DEPLOYMENTS, Resource
 from agentscaler.kube.workloads.reference import WorkloadRef
+from agentscaler.tasks.background import BackgroundReads
 
 RETRY_SECONDS: Final = 10.0
 """How soon a kind that cannot be scaled is looked up again, because its CRD may have been installed since."""

@@ -1,0 +1,1 @@
+"""The commands that prepare an existing workload: `adopt`, `inject`, `gate --patch` and `handover`."""

@@ -1,0 +1,1 @@
+"""What several commands share: options, access to the cluster, and formatting."""

@@ -1,0 +1,1 @@
+"""The commands that show what the operator does: `status`, `explain`, `history` and `replay`."""

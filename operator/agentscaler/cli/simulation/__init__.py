@@ -1,0 +1,1 @@
+"""The commands that compare policies in virtual time: `simulate` and `backtest`."""

@@ -1,0 +1,1 @@
+"""How many concurrent runs a pod can serve at full speed. Start with `capacity`."""

@@ -1,0 +1,1 @@
+"""Which runs the removal of a pod would interrupt."""

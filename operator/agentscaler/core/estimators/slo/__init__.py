@@ -1,0 +1,1 @@
+"""Which objectives are missed, and whether more pods help. Start with `misses`."""

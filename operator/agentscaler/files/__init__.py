@@ -1,0 +1,1 @@
+"""The files that users write: their encodings, YAML, and the objects in manifests."""

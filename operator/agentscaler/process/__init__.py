@@ -1,0 +1,1 @@
+"""The operator process: its configuration and its lifecycle."""

@@ -1,0 +1,1 @@
+"""Concurrent work in which a slow task delays no other."""
