@@ -16,7 +16,7 @@ from kubernetes.watch import Watch
 
 from agentscaler.kube.client.paths import PODS
 from agentscaler.kube.read.pods import pod_of
-from agentscaler.kube.watch.cache import Cache, Kind
+from agentscaler.kube.watch.cache import Cache, WatchSpec
 from agentscaler.kube.watch.queries import Query
 
 EVENTS = 1000
@@ -57,7 +57,7 @@ def event(number: int) -> bytes:
 def operator_cache() -> Callable[[bytes], None]:
     """Return a function that decodes an event, parses the pod and stores the result, as the operator does."""
     nothing: Any = None
-    cache = Cache(nothing, Kind(PODS, pod_of), lambda _user: None)
+    cache = Cache(nothing, WatchSpec(PODS, pod_of), lambda _user: None)
     for number in range(EVENTS):
         cache.want(Query("agents", f"p{number}"), "user")
     return lambda line: cache._apply("MODIFIED", json.loads(line)["object"])

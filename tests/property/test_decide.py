@@ -23,7 +23,7 @@ from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.state import ControllerState, Footprint, Moments
 from agentscaler.core.model.target import Target
 from agentscaler.core.sizing import proposal
-from agentscaler.stored.stored_memory import decode, encode
+from agentscaler.stored.stored_state import decode, encode
 from tests.property.strategies import policies, stories
 from tests.support.core.flow import Flow
 from tests.support.core.worlds import MEBIBYTE, POLICY, START, Loop, observe

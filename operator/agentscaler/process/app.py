@@ -240,7 +240,7 @@ class Operator:
             self._telemetry.leads(is_leader=False)
 
     def _outages(self) -> int:
-        """Return a count that rises while the API server is unreachable. A standby notices that only by the Lease."""
+        """Return a count that rises while the API server is unreachable. A follower notices that only by the Lease."""
         return self._api.failures[Unavailable.__name__] + self._election_failures["request"]
 
     def _owns(self, namespace: str) -> bool:
@@ -275,7 +275,7 @@ class Operator:
             resync_seconds=self._settings.resync_seconds,
             tried_at=lambda: self._resync.tried_at,
             unready=self._unready,
-            standing_by=lambda: not (self._leadership.is_held if self._shards is None else self._shards.held),
+            is_follower=lambda: not (self._leadership.is_held if self._shards is None else self._shards.held),
         )
         holder_address = (lambda _namespace: None) if self._shards is None else self._shards.holder_address
         readers = self._other_replicas if self._settings.private_records else None

@@ -24,7 +24,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.status import conditions
 from agentscaler.status.facts import Inputs, Outcome
 from agentscaler.status.gate import without_obsolete
-from agentscaler.stored import settings_file, stored_memory
+from agentscaler.stored import settings_file, stored_state
 
 MAX_RECORDS: Final = 10
 MAX_STATUS_BYTES: Final = 11 * 1024
@@ -62,7 +62,7 @@ def basis(inputs: Inputs, outcome: Outcome, fingerprint: str) -> tuple[object, .
         inputs.is_new_decision,
         decision and (decision.current, decision.settings, decision.recommended, decision.diagnosis),
         [inputs.observation.signal(name).health in _LASTING for name in ESSENTIAL],
-        stored_memory.replica_requests(outcome.state),
+        stored_state.replica_requests(outcome.state),
         _capacity(outcome),
     )
 
@@ -111,7 +111,7 @@ def whole(shown: dict[str, Any], inputs: Inputs, outcome: Outcome) -> dict[str, 
     """Complete the result of `shown` with the controller state, and truncate it to the size limit."""
     if _decides(inputs, outcome) is None:
         return _within_size(shown)
-    memory = {**shown["memory"], "core": stored_memory.encode(outcome.state)}
+    memory = {**shown["memory"], "core": stored_state.encode(outcome.state)}
     return _within_size({**shown, "memory": memory})
 
 
@@ -126,7 +126,7 @@ def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     """Return whether to write even under congestion: a key condition flipped, a setting or a request changed."""
     flips = [_statuses(each) for each in (new, old)]
     moved = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
-    ordered = stored_memory.stored_replica_requests(old) not in ({}, stored_memory.stored_replica_requests(new))
+    ordered = stored_state.stored_replica_requests(old) not in ({}, stored_state.stored_replica_requests(new))
     return moved or ordered or flips[0] != flips[1]
 
 
@@ -155,7 +155,7 @@ def _capacity(outcome: Outcome) -> dict[str, int | str]:
 
 def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:
     """Build the part of `status.memory` with the user's requests and the fingerprint of the applied template."""
-    return {"core": stored_memory.replica_requests(outcome.state)} | ({"template": fingerprint} if fingerprint else {})
+    return {"core": stored_state.replica_requests(outcome.state)} | ({"template": fingerprint} if fingerprint else {})
 
 
 def _signature(status: Mapping[str, Any]) -> list[Any]:
@@ -169,7 +169,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
         {name: health.get(name) in _LASTING for name in map(str, ESSENTIAL)},
         "" if diagnosis in _NORMAL_DIAGNOSES else diagnosis,
         (status.get("memory") or {}).get("template"),
-        stored_memory.stored_replica_requests(status),
+        stored_state.stored_replica_requests(status),
         *(
             status.get(key)
             for key in (

@@ -83,7 +83,7 @@ class Inputs:
     """None for a service that does not sleep."""
     standby_labels: Mapping[str, str] | None = None
     """The labels of the agent's pods that the standby gets; None while that is unknown."""
-    is_wake_hopeless: bool = False
+    is_wake_failure_final: bool = False
     """Whether there is no reason left to wait for a pod of the template that worked before sleep."""
     has_head_start: bool = False
     """Whether a request can still wait for the pod of a new template before the old version has to start."""

@@ -19,7 +19,7 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
-from agentscaler.stored import memory_versions
+from agentscaler.stored import state_versions
 from agentscaler.stored.legacy_keys import with_legacy_keys
 from agentscaler.stored.state_layout import from_stored, to_stored
 
@@ -57,7 +57,7 @@ class DecisionRecord:
     state: ControllerState
     """The controller state that was passed to `decide`."""
     decision: Decision
-    memory_version: int = memory_versions.VERSION
+    memory_version: int = state_versions.VERSION
     """The format version of `state` and `decision.state`."""
     held: str = ""
     """Why the decided replica count was not applied; empty if nothing prevented it."""
@@ -90,16 +90,16 @@ def from_json(plain: Mapping[str, Any]) -> DecisionRecord:
         pydantic.ValidationError: The input is not a decision record.
     """
     version, decision = plain.get("memory_version"), plain.get("decision")
-    migrated = {**plain, "memory_version": memory_versions.VERSION, **_migrated_memory(plain, version)}
+    migrated = {**plain, "memory_version": state_versions.VERSION, **_migrated_state(plain, version)}
     if isinstance(decision, Mapping):
-        migrated["decision"] = {**decision, **_migrated_memory(decision, version)}
+        migrated["decision"] = {**decision, **_migrated_state(decision, version)}
     return _ADAPTER.validate_python(migrated)
 
 
-def _migrated_memory(holder: Mapping[str, Any], version: object) -> dict[str, Any]:
+def _migrated_state(holder: Mapping[str, Any], version: object) -> dict[str, Any]:
     """Return the `memory` entry of `holder`, migrated to the current format."""
-    memory = holder.get("memory")
-    return {"memory": from_stored(memory_versions.current(memory, version))} if isinstance(memory, Mapping) else {}
+    state = holder.get("memory")
+    return {"memory": from_stored(state_versions.current(state, version))} if isinstance(state, Mapping) else {}
 
 
 @dataclass(frozen=True, slots=True)

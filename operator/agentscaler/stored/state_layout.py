@@ -19,11 +19,19 @@ _LEARNED: Final = {
     },
 }
 """The key in `learned` of each field of these parts. The part `lateness` is stored whole."""
+_RENAMED: Final = {"manual_takes_precedence": "manual_is_law"}
+"""The stored key of each field that has another name in the core."""
+_FIELDS: Final = {key: name for name, key in _RENAMED.items()}
+
+
+def stored_key(field: str) -> str:
+    """Return the key of a top-level field."""
+    return _RENAMED.get(field, field)
 
 
 def to_stored(state: Mapping[str, Any]) -> dict[str, Any]:
     """Return the JSON of a `ControllerState` in the stored layout."""
-    rest = dict(state)
+    rest = {stored_key(name): value for name, value in state.items()}
     learned = {keys[name]: value for part, keys in _LEARNED.items() for name, value in rest.pop(part, {}).items()}
     if "lateness" in rest:
         learned["lateness"] = rest.pop("lateness")
@@ -32,7 +40,7 @@ def to_stored(state: Mapping[str, Any]) -> dict[str, Any]:
 
 def from_stored(stored: Mapping[str, Any]) -> dict[str, Any]:
     """Reverse `to_stored`. Unknown keys of `learned` are dropped."""
-    rest = dict(stored)
+    rest = {_FIELDS.get(key, key): value for key, value in stored.items()}
     learned = rest.pop("learned", None)
     if not isinstance(learned, Mapping):
         return rest

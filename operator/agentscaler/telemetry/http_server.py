@@ -45,7 +45,7 @@ class Probes:
         resync_seconds: Time between two resyncs.
         tried_at: Returns the monotonic time of the last resync, successful or not.
         unready: Returns the reason why the operator is not ready, or "".
-        standing_by: Returns whether this process is on standby.
+        is_follower: Returns whether another process holds the Lease.
     """
 
     def __init__(
@@ -56,14 +56,14 @@ class Probes:
         resync_seconds: float,
         tried_at: Callable[[], float],
         unready: Callable[[], str],
-        standing_by: Callable[[], bool] = lambda: False,
+        is_follower: Callable[[], bool] = lambda: False,
     ) -> None:
         self._telemetry = telemetry
         self._tick_timeout_seconds = max(60.0, 6 * tick_seconds)
         self._resync_timeout_seconds = 3 * resync_seconds + 60.0
         self._tried_at = tried_at
         self._unready = unready
-        self.standing_by = standing_by
+        self.is_follower = is_follower
         self._started_at = time.monotonic()
 
     def dead(self) -> str:
@@ -105,7 +105,7 @@ def application(
         return _verdict(probes.dead())
 
     async def readyz(_: web.Request) -> web.Response:
-        return _verdict(probes.unready(), "ok, standing by" if probes.standing_by() else "ok")
+        return _verdict(probes.unready(), "ok, standing by" if probes.is_follower() else "ok")
 
     async def metrics(_: web.Request) -> web.Response:
         return web.Response(body=telemetry.text(), headers={"Content-Type": CONTENT_TYPE_PLAIN_0_0_4})
@@ -122,7 +122,7 @@ def application(
             )
         if (address := holder_address(namespace)) is not None:
             return await _forward(request, address)
-        if probes.standing_by():
+        if probes.is_follower():
             return web.json_response({"error": "This operator is on standby. Query the leader."}, status=503)
         if wants_overview:
             overview = {each.name: asdict(of_record(each)) for each in records.latest_in(namespace)}

@@ -14,7 +14,7 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.signals.collector import Collector
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from agentscaler.stored.decision_records import from_json
 from harness import tools
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
@@ -144,7 +144,7 @@ async def test_the_pod_that_is_kept_is_removed_without_metrics_after_a_restart(
     await stage.until(lambda: stage.status().get("readyReplicas") == 2, "two ready pods")
     kept = min(pod["metadata"]["name"] for pod in stage.pods())
     leak = Leak(LEAK_BYTES_PER_SECOND, 1200, stage.now, "agent:1", kept_pod=kept, kept_until=stage.now + 60)
-    path, memory = AGENT_DEPLOYMENTS.path(stage.namespace, "one"), stored_memory.encode(ControllerState(leak=leak))
+    path, memory = AGENT_DEPLOYMENTS.path(stage.namespace, "one"), stored_state.encode(ControllerState(leak=leak))
     stage.merge(f"{path}/status", {"status": {"memory": {"core": memory}}})
     stage.merge(path, {"spec": {"tuning": {"replicas": {"min": 1}}}})
     stage.agents.values = dict.fromkeys(stage.agents.values, Health.ERROR)

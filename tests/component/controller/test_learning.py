@@ -5,7 +5,7 @@ from __future__ import annotations
 from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.manifests.template_identity import SETTINGS_GENERATION, WORKERS, fingerprint
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.controller.stage import TEMPLATE, Stage
 
 
@@ -31,7 +31,7 @@ async def test_steady_service_saves_its_learning_once_an_hour(stage: Stage) -> N
     await writes_within(stage, 90)
 
     assert await writes_within(stage, 120) == 2
-    assert state(stage).usage.seconds - stored_memory.stored(stage.status()).usage.seconds < 3600
+    assert state(stage).usage.seconds - stored_state.stored(stage.status()).usage.seconds < 3600
 
 
 async def test_service_that_learns_nothing_causes_no_write(stage: Stage) -> None:

@@ -16,7 +16,7 @@ from kubernetes.config import ConfigException
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
-from agentscaler.kube.watch.cache import Cache, Kind
+from agentscaler.kube.watch.cache import Cache, WatchSpec
 from agentscaler.kube.watch.kopf_handlers import registry
 from agentscaler.kube.watch.queries import Query
 from agentscaler.kube.watch.store import Store
@@ -88,7 +88,7 @@ def kubeconfig(cluster: ControlPlane, directory: Path, **fields: str) -> str:
 async def check_list_and_watch(cluster: ControlPlane, namespace: str, path: str) -> None:
     """Check that a list finds an existing object and that the watch finds a new one."""
     api, store = KubeApi(load_configuration(path)), Store()
-    cache = Cache(Watcher(api), Kind(AGENT_DEPLOYMENTS, lambda body: body["kind"]), lambda _user: None)
+    cache = Cache(Watcher(api), WatchSpec(AGENT_DEPLOYMENTS, lambda body: body["kind"]), lambda _user: None)
     query = Query(namespace, "watched")
     try:
         cluster.apply(agent(namespace, "listed"))

@@ -16,7 +16,7 @@ from agentscaler.kube.client.errors import Forbidden, NotFound
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, Resource
 from agentscaler.kube.watch import cache as cache_module
 from agentscaler.kube.watch import reflector, stream
-from agentscaler.kube.watch.cache import Cache, Kind
+from agentscaler.kube.watch.cache import Cache, WatchSpec
 from agentscaler.kube.watch.queries import Query
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.stream import Watcher
@@ -27,7 +27,7 @@ from tests.support.kube.api_recorder import Fault, Recorder
 from tests.support.kube.watch_stage import catch_up
 from tests.support.kube.watching import Link, agent, through, until
 
-VALUES = Kind(CONFIG_MAPS, lambda body: str(body["data"]["value"]))
+VALUES = WatchSpec(CONFIG_MAPS, lambda body: str(body["data"]["value"]))
 LISTS = ("list", "configmaps")
 WATCHES = ("watch", "configmaps")
 
@@ -40,7 +40,7 @@ async def caches(api: KubeApi, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator
     monkeypatch.setattr(reflector, "MAX_PAUSE_SECONDS", 0.1)
     made: list[Cache[str]] = []
 
-    def make(client: KubeApi = api, kind: Kind[str] = VALUES, changed: Any = lambda _user: None) -> Cache[str]:
+    def make(client: KubeApi = api, kind: WatchSpec[str] = VALUES, changed: Any = lambda _user: None) -> Cache[str]:
         made.append(Cache(Watcher(client), kind, changed))
         return made[-1]
 
@@ -225,7 +225,7 @@ async def test_expired_resource_version_causes_a_list(
 
     monkeypatch.setattr(Watcher, "watch", from_the_past)
     cluster.apply(agent(namespace, "one"))
-    cache, query = caches(kind=Kind(AGENT_DEPLOYMENTS, lambda body: body["kind"])), Query(namespace, "one")
+    cache, query = caches(kind=WatchSpec(AGENT_DEPLOYMENTS, lambda body: body["kind"])), Query(namespace, "one")
     await wanted(cache, query)
     await until(lambda: api.failures["Gone"] == 1, "410 Gone")
     await until(lambda: current(cache, query) == ["AgentDeployment"], "the recovery")
@@ -256,7 +256,7 @@ async def test_object_that_cannot_be_parsed_affects_only_its_query(
 
 
 async def test_kind_that_is_not_installed_is_an_error(namespace: str, caches: Caches) -> None:
-    cache, query = caches(kind=Kind(Resource("example.com", "v1", "widgets"), str)), Query(namespace, "one")
+    cache, query = caches(kind=WatchSpec(Resource("example.com", "v1", "widgets"), str)), Query(namespace, "one")
     await wanted(cache, query)
     assert isinstance(cache.get(query).error, NotFound)
 

@@ -23,7 +23,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal, Sign
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import Capacity, ControllerState, Curve, Footprint, PodLimit, Point, Sample, Startup
 from agentscaler.core.model.target import Target
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from agentscaler.stored.decision_records import DecisionRecord, to_json
 from tests.support import DATA
 from tests.support.cli.output import BODY, NOW, printed
@@ -168,7 +168,7 @@ def test_explain_starts_with_the_decision_and_ends_with_the_signals() -> None:
 def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> None:
     footprint = Footprint(run_bytes=2.5 * 2**20, excess_bytes=40 * 2**20)
     state = ControllerState(startup=Startup(12.0, NOW), footprint=footprint, pod_limit=PodLimit(most_workers=17.4))
-    body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
+    body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_state.encode(state)}}}
     record = a_record(replace(a_decision(), state=state))
     for explanation, after in ((from_record(dict(BODY), record), TITLE), (from_status(body, missing=""), "Conditions")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
@@ -196,7 +196,7 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
 )
 def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str) -> None:
     state = ControllerState(capacity=capacity)
-    body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_memory.encode(state)}}}
+    body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_state.encode(state)}}}
     record = a_record(replace(a_decision(), state=state))
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())

@@ -146,7 +146,7 @@ def test_only_lasting_signal_problems_cause_a_write(health: Health) -> None:
 
 
 @pytest.mark.parametrize(
-    "order", [{"manual_replicas": 0}, {"manual_is_law": True}, {"open_order": 1}, {"stopped": True}]
+    "order", [{"manual_replicas": 0}, {"manual_takes_precedence": True}, {"open_order": 1}, {"stopped": True}]
 )
 def test_user_request_is_written_once_and_urgently(order: dict[str, Any]) -> None:
     old = build(inputs())

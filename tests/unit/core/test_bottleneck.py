@@ -10,7 +10,7 @@ from agentscaler.api.conditions import ConditionType
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import WorkerPolicy
 from agentscaler.core.model.state import Backlog
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.worlds import POLICY, Loop
@@ -231,4 +231,4 @@ def test_runs_that_all_hang_get_no_more_pods_once_they_have_failed_to_help(seed)
 
 def test_a_stored_backlog_without_the_limit_keeps_its_meaning():
     stored = {"at": 5.0, "load": 90, "usual_errors": 0.01, "pods": 3, "goodput": 2.5, "is_shared": True}
-    assert stored_memory.decode({"version": 5, "backlog": stored}).backlog == Backlog(5.0, 90, 0.01, 3, 2.5, True)
+    assert stored_state.decode({"version": 5, "backlog": stored}).backlog == Backlog(5.0, 90, 0.01, 3, 2.5, True)

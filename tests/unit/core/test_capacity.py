@@ -19,7 +19,7 @@ from agentscaler.core.model.policy import Behavior, Mode, ScalingRules, WorkerPo
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState, Lateness
 from agentscaler.core.model.target import Pod
-from agentscaler.stored.stored_memory import decode, encode
+from agentscaler.stored.stored_state import decode, encode
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.flow import BASE_BYTES, RUN_BYTES, Flow
 from tests.support.core.worlds import (

@@ -12,7 +12,7 @@ from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.target import Pod, Target
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.ungated import Ungated
 
@@ -109,13 +109,13 @@ def test_a_failed_error_query_takes_no_step_back():
 
 def test_a_restart_keeps_the_pods_that_help():
     service = timing_out().run(900)
-    before, service.state = service.last.settings.replicas, stored_memory.decode(stored_memory.encode(service.state))
+    before, service.state = service.last.settings.replicas, stored_state.decode(stored_state.encode(service.state))
     assert service.run(400).figures(900).min_pods >= 0.7 * before
 
 
 def test_the_latency_limit_of_an_earlier_version_keeps_its_pods():
     service = Ungated(Agent(seconds=10), 3, latency=60, pods=15).run(100)
-    service.state = stored_memory.decode({"version": 5, "latency_limit": {"concurrency": 2.0}})
+    service.state = stored_state.decode({"version": 5, "latency_limit": {"concurrency": 2.0}})
     assert service.run(300).last.settings.replicas >= 10
     assert service.state.latency_limit is None
 

@@ -13,7 +13,7 @@ from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import Backlog, Capacity, ControllerState, Curve, Moments, Point, Sample
 from agentscaler.core.model.target import Pod
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, POLICY, TARGET, Loop, observe
 
@@ -67,7 +67,7 @@ def test_the_accepted_concurrency_outlasts_a_restart_and_is_tested_again_ever_mo
     world = loop()
     for seconds in (FIRST_HOLD_SECONDS, 3 * FIRST_HOLD_SECONDS):
         hold(world, 12, runs=5, accepted_concurrency=10)
-        world.state = stored_memory.decode(stored_memory.encode(world.state))
+        world.state = stored_state.decode(stored_state.encode(world.state))
         world.now += seconds - 30
         assert hold(world, 1, runs=5, accepted_concurrency=Health.EMPTY).settings.workers == 10
         assert lowest_ceiling(hold(world, 1, runs=5).state.capacity) is None

@@ -12,7 +12,7 @@ from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.policy import WorkerPolicy
 from agentscaler.core.model.state import Capacity
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.effort import seed_cases
 
@@ -92,7 +92,7 @@ def test_a_pool_is_found_before_any_run_has_ended_and_outlasts_a_restart(seed):
     pool = service(seed, 0.15, pool=6).run(400)
     assert not pool.ended
     assert pool.state.capacity.knee.ceiling == pytest.approx(6, rel=0.34)
-    pool.state = stored_memory.decode(stored_memory.encode(pool.state))
+    pool.state = stored_state.decode(stored_state.encode(pool.state))
     assert pool.run(30).preferred <= 8
 
 

@@ -16,7 +16,7 @@ from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.target import Target
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Replica, Service
 from tests.support.core.leaking import BASE_MIB, LIFETIME_SECONDS, LIMIT_MIB, REPLACING, aging, leak
@@ -229,7 +229,7 @@ def test_no_pod_is_removed_on_unknown_data(missing: SignalName | None, monkeypat
 def test_restart_at_any_step_loses_no_capacity_and_leaves_no_extra_pod(seconds: int, is_recorded: bool) -> None:
     service = begun().run(seconds)
     stored = service.state if is_recorded else service.decisions[-2][1].state
-    service.state = stored_memory.decode(stored_memory.encode(stored))
+    service.state = stored_state.decode(stored_state.encode(stored))
     restarted_at = service.now
     service.run(900)
     assert sorted(replaced(service)) == ["pod-0", "pod-1"]
@@ -298,7 +298,7 @@ def test_leak_whose_garbage_grows_with_it_is_judged_by_its_peaks(seed: int) -> N
 def test_memory_that_levels_off_is_learned_once(seed: int) -> None:
     service = aging(lambda age: min(300 + 13 * age / 60, 820), seed=seed, rate=lambda _: 0.5, step=5.0).run(1.3 * HOUR)
     assert (len(replaced(service)), message(service.last)) == (1, "")
-    service.state = stored_memory.decode(stored_memory.encode(service.state))
+    service.state = stored_state.decode(stored_state.encode(service.state))
     restarted_at = service.now
     for pod in service.pods:
         pod.created = restarted_at

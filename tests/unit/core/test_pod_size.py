@@ -18,7 +18,7 @@ from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.model.usage import Usage
 from agentscaler.kube.read.live_state_parser import template_of
 from agentscaler.kube.read.workload import Limits
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Service
 from tests.support.core.leaking import aging
 from tests.support.core.worlds import FOOTPRINT, POLICY, Loop
@@ -148,7 +148,7 @@ def test_cpu_spike_at_startup_does_not_set_the_request() -> None:
 
 
 def test_measurements_survive_a_restart_but_not_a_new_image() -> None:
-    loop = Loop(state=stored_memory.decode(stored_memory.encode(LEARNED)))
+    loop = Loop(state=stored_state.decode(stored_state.encode(LEARNED)))
     assert loop.tick().state.usage.seconds > USAGE.seconds
     loop.target = replace(loop.target, image="agent:2")
     assert loop.tick().state.usage.seconds < 60

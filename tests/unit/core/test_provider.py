@@ -11,7 +11,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.learn import restore
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
-from agentscaler.stored.stored_memory import decode, encode
+from agentscaler.stored.stored_state import decode, encode
 from tests.support.core.worlds import POLICY, TARGET, Loop, blind, observe
 
 pytestmark = pytest.mark.slow

@@ -24,7 +24,7 @@ from agentscaler.core.model.policy import (
 )
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.target import Pod, Target
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.queue_worker import FINISHES, SETTLED, SLOTS, run, seen, worker
 from tests.support.core.worlds import BUSY, POLICY, START, Loop, condition, workers
 from tests.support.effort import examples
@@ -163,7 +163,7 @@ def test_fallback_applies_while_the_queue_is_unknown() -> None:
 def test_lost_pod_metrics_are_not_replaced_by_the_queue_even_after_a_restart() -> None:
     loop = started(worker(FINISHES))
     loop.tick(external_demand=16, external_running=0)
-    loop.state = stored_memory.decode(stored_memory.encode(loop.state))
+    loop.state = stored_state.decode(stored_state.encode(loop.state))
     lost = run(loop, seen(0), 200)
     assert lost.settings.replicas == 4
     assert state(lost, ConditionType.METRICS_AVAILABLE)[0] is False

@@ -16,7 +16,7 @@ from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import WorkerPolicy
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.state import ControllerState
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.worlds import (
     BUSY,
     FOOTPRINT,
@@ -239,6 +239,6 @@ def test_absurd_signals_raise_nothing_and_leave_the_stored_state_valid_json(sign
     loop = Loop()
     loop.state = ControllerState()
     loop.ticks(30, seconds=30, **{signal: value})
-    stored = json.dumps(stored_memory.encode(loop.state))
+    stored = json.dumps(stored_state.encode(loop.state))
     assert "Infinity" not in stored
     assert "NaN" not in stored

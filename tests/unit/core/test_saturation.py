@@ -8,7 +8,7 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.state import Capacity
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service, least_loaded
 from tests.support.core.worlds import condition
 from tests.support.effort import SEED, seed_cases
@@ -162,7 +162,7 @@ def test_bursts_of_uneven_runs_cause_no_ceiling(seed):
 
 def test_the_ceiling_survives_a_restart():
     service = steady(POOL, 4, pods=1).run(400)
-    service.state = stored_memory.decode(stored_memory.encode(service.state))
+    service.state = stored_state.decode(stored_state.encode(service.state))
     assert service.run(200).figures(400).max_workers == 7
 
 
@@ -329,5 +329,5 @@ def test_a_new_image_without_the_counters_loses_its_ceiling():
 )
 def test_edited_state_does_not_stop_decisions(edited):
     service = steady(Agent(), 1, spec(20_000), step=1.0)
-    service.state = stored_memory.decode({"version": 5, **edited})
+    service.state = stored_state.decode({"version": 5, **edited})
     assert service.run(200).last.settings.replicas >= 1

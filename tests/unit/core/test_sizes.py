@@ -11,7 +11,7 @@ from agentscaler.core.model.policy import Mode, Policy, WorkerPolicy
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
-from agentscaler.stored.stored_memory import decode, encode
+from agentscaler.stored.stored_state import decode, encode
 from tests.support.core.worlds import FLOOD, POLICY, START, TARGET, Loop, condition
 
 MODES = pytest.mark.parametrize("mode", [Mode.OFF, Mode.RECOMMEND])

@@ -24,7 +24,7 @@ from agentscaler.core.model.policy import (
 )
 from agentscaler.core.model.state import Capacity
 from agentscaler.core.model.target import Pod, Standby, Target
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.worlds import BUSY, POLICY, START, Loop, blind, condition
 from tests.support.effort import examples
 
@@ -235,7 +235,7 @@ def test_what_was_learned_survives_a_week_of_sleep_and_sizes_the_wake():
     before = loop.state
     for _ in range(7 * 24):
         loop.tick(blind(), seconds=3600)
-    loop.state = stored_memory.decode(stored_memory.encode(loop.state))  # a new leader
+    loop.state = stored_state.decode(stored_state.encode(loop.state))  # a new leader
     tell(loop, request="POST /run", held_runs=17)
     woken = loop.tick(blind())
     assert (woken.settings.workers, woken.state.capacity.ceiling) == (before.settings.workers, 6)

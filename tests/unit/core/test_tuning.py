@@ -10,7 +10,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.model.settings import Cache
 from agentscaler.core.model.state import ControllerState
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, TARGET, Loop, cache_bytes, workers
 
 GATE = {"providers": ["openai"], "cache": {}}
@@ -80,7 +80,7 @@ def test_idle_workers_leave_their_memory_to_the_cache_and_get_it_back_in_a_burst
 def test_an_edit_applies_after_a_restart_and_is_named(tuning, reason, words):
     loop = Loop(policy())
     loop.ticks(3)
-    loop.policy, loop.state = policy(**tuning), stored_memory.decode(stored_memory.encode(loop.state))
+    loop.policy, loop.state = policy(**tuning), stored_state.decode(stored_state.encode(loop.state))
     decision = loop.tick()
     assert decision.reason is reason
     assert words in decision.summary

@@ -21,7 +21,7 @@ class FakeRecords:
 
 
 def probes(
-    telemetry: Telemetry, *, tried_seconds_ago: float = 0.0, unready: str = "", standing_by: bool = False
+    telemetry: Telemetry, *, tried_seconds_ago: float = 0.0, unready: str = "", is_follower: bool = False
 ) -> Probes:
     return Probes(
         telemetry,
@@ -29,7 +29,7 @@ def probes(
         resync_seconds=10,
         tried_at=lambda: time.monotonic() - tried_seconds_ago,
         unready=lambda: unready,
-        standing_by=lambda: standing_by,
+        is_follower=lambda: is_follower,
     )
 
 
@@ -84,7 +84,7 @@ async def test_endpoints_respond(path: str, status: int, text: str) -> None:
 )
 async def test_a_standby_is_ready_and_has_no_records(path: str, status: int, text: str) -> None:
     telemetry = Telemetry()
-    app = application(telemetry, probes(telemetry, standing_by=True), FakeRecords())
+    app = application(telemetry, probes(telemetry, is_follower=True), FakeRecords())
     async with TestClient(TestServer(app)) as client:
         response = await client.get(path)
         assert response.status == status
@@ -96,7 +96,7 @@ async def test_records_of_another_shard_are_forwarded_once() -> None:
     ours: dict[str, str | None] = {"unknown": ""}
     theirs: dict[str, str | None] = {}
     here, there = (
-        TestServer(application(telemetry, probes(telemetry, standing_by=standby), FakeRecords(), holders.get))
+        TestServer(application(telemetry, probes(telemetry, is_follower=standby), FakeRecords(), holders.get))
         for standby, holders in ((True, ours), (False, theirs))
     )
 

@@ -104,7 +104,7 @@ def _ask(cluster: Cluster, params: dict[str, str | int], url: str | None, servic
             return cluster.raw(path, params, read_seconds=_PROXY_SECONDS), ""
         except (Unavailable, NotFound) as error:  # NotFound also means no endpoints or private records
             if error.status == 503 and not error.reason:
-                continue  # a standby's 503; the API server's own 503 has a reason
+                continue  # a follower's 503; the API server's own 503 has a reason
             response, why = _forwarded(cluster, match["namespace"], match["name"], match["port"], params)
             if response is not None:
                 return response, ""

@@ -34,7 +34,7 @@ from agentscaler.core.explanation.pod_size import PodSize
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import ControllerState, PodLimit
 from agentscaler.core.model.wording import counted
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
 _RECENT_CHANGES = 5
@@ -153,7 +153,7 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
         note=missing,
         objectives=objective_rows(status),
         has_pods=status.get("replicas") != 0,
-        state=stored_memory.stored(status) if "core" in (status.get("memory") or {}) else None,
+        state=stored_state.stored(status) if "core" in (status.get("memory") or {}) else None,
         effective=status.get("effective") or {},
     )
 
@@ -201,7 +201,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         effective=status.get("effective") or {},
         last_move=from_record(body, moved) if moved is not None and moved["now"] != record["now"] else None,
         held=str(record.get("held") or ""),
-        state=stored_memory.decode({**decision["memory"], "version": record.get("memory_version")}),
+        state=stored_state.decode({**decision["memory"], "version": record.get("memory_version")}),
         size=size_of(record),
         objectives=objective_rows(status, record),
         has_pods=status.get("replicas") != 0,

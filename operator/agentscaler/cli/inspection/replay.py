@@ -20,7 +20,7 @@ from agentscaler.cli.common.formatting import DASH, clock, console, plain_table
 from agentscaler.core.decide import decide
 from agentscaler.files.yaml_files import decoded
 from agentscaler.stored.decision_records import DecisionRecord, from_json, to_json
-from agentscaler.stored.memory_versions import VERSION
+from agentscaler.stored.state_versions import VERSION
 
 MAX_SHOWN = 40
 """Maximum differences printed per record. The JSON output has all of them."""

@@ -27,7 +27,7 @@ from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.policy import choices
 from agentscaler.process import operator_settings
 from agentscaler.signals.client.servers import Server
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 
 TIMEOUT_SECONDS: Final = 60.0
 
@@ -88,7 +88,7 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
         container=container,
         memory_limit_bytes=limit,
         grace_seconds=grace,
-        start_up_seconds=stored_memory.stored(body.get("status") or {}).startup.seconds,
+        start_up_seconds=stored_state.stored(body.get("status") or {}).startup.seconds,
     )
 
 

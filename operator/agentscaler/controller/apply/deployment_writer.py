@@ -275,7 +275,7 @@ def _wakes_first(inputs: Inputs, facts: Workload, replicas: int) -> bool:
     has_worked = facts.slept_with == facts.template.fingerprint
     has_pod = facts.replicas > 0 and any(not pod.terminating for pod in inputs.live.pods)
     is_kept = facts.ready or (has_pod and facts.max_surge != "0")
-    return has_worked and replicas > 0 and not is_kept and not inputs.is_wake_hopeless
+    return has_worked and replicas > 0 and not is_kept and not inputs.is_wake_failure_final
 
 
 def _changes(live: Body, body: Body, *, template: bool, others: bool, own: bool) -> list[Body]:

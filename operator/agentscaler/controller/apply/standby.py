@@ -135,7 +135,7 @@ class StandbyWriter:
         return writes
 
     async def _stop(self, inputs: Inputs, facts: StandbyFacts, progress: WriteProgress) -> bool:
-        if inputs.wake_failure and not inputs.is_wake_hopeless:
+        if inputs.wake_failure and not inputs.is_wake_failure_final:
             if any(pod.terminating for pod in inputs.live.pods):
                 progress.old_pod_seen_at = inputs.now
             if 0 <= inputs.now - progress.old_pod_seen_at < _RELEASE_SECONDS:

@@ -26,7 +26,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy import choices
 from agentscaler.policy.resolve import Resolved
 from agentscaler.status.facts import Inputs, Outcome
-from agentscaler.stored import settings_file, stored_memory
+from agentscaler.stored import settings_file, stored_state
 
 
 def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observation, ...]) -> None:
@@ -35,10 +35,10 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     if resolved is None or not live.known:
         return
     tracked.progress.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
-    state = stored_memory.stored(record.status)
+    state = stored_state.stored(record.status)
     tracked.progress.saved_at = state.decided_at
     if live.workload is not None and (template := live.workload.template).former_version:
-        state = stored_memory.with_version_renamed(state, template.former_version, template.version)
+        state = stored_state.with_version_renamed(state, template.former_version, template.version)
     text = recovered_tuning(record, live.configmap) if live.configmap is not None else None
     settings = settings_file.settings_of(text) if text else None
     target = _target(record, resolved, live, state)

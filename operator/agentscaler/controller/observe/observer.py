@@ -192,7 +192,7 @@ class Observer:
             inputs,
             standby=standby,
             standby_labels=labels,
-            is_wake_hopeless=wake.is_hopeless(inputs),
+            is_wake_failure_final=wake.is_failure_final(inputs),
             has_head_start=wake.has_head_start(inputs),
             followed_backends=followed,
         )

@@ -55,7 +55,7 @@ def may_be_blocked(inputs: Inputs) -> bool:
     return lacks_quota or any(_CROWDED.search(each.detail) for each in unplaced)
 
 
-def is_hopeless(inputs: Inputs) -> bool:
+def is_failure_final(inputs: Inputs) -> bool:
     """Return whether a wake has failed, and stopping the standby has not helped or cannot help."""
     return bool(wake_failure(inputs)) and (not may_be_blocked(inputs) or _is_overdue(inputs))
 

@@ -16,7 +16,7 @@ from agentscaler.kube.watch.store import Store
 from agentscaler.signals.evaluation.continuity import lacks_response
 from agentscaler.status import conditions, document
 from agentscaler.status.facts import Event, Inputs, Outcome
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 
 # Conditions whose transitions are emitted as events, each with its abnormal value.
 WARNING_STATUS = {
@@ -110,7 +110,7 @@ def _is_save_due(inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> b
     """Return whether status must be written for the learned state alone. If nothing is new, the wait starts again."""
     if abs(inputs.now - progress.saved_at) < SAVE_SECONDS or inputs.decision is None or outcome.is_unapplied(inputs):
         return False
-    if stored_memory.has_unsaved_learning(outcome.state, inputs.record.status):
+    if stored_state.has_unsaved_learning(outcome.state, inputs.record.status):
         return True
     progress.saved_at = inputs.now
     return False
@@ -120,9 +120,7 @@ def _may_keep_metrics_available(inputs: Inputs, outcome: Outcome) -> bool:
     """Return whether status may keep reporting that metrics are available."""
     metrics = conditions.stored_metrics_condition(inputs)
     moved = inputs.decision is not None and outcome.moved(inputs.decision)
-    ordered = stored_memory.replica_requests(outcome.state) != stored_memory.stored_replica_requests(
-        inputs.record.status
-    )
+    ordered = stored_state.replica_requests(outcome.state) != stored_state.stored_replica_requests(inputs.record.status)
     return metrics is not None and bool(metrics.status) and not (moved or ordered) and outcome.problem is None
 
 

@@ -51,8 +51,8 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
         state = replace(state, open_order=max(requested, policy.min))
     # For a new object, any value except the schema default must have been written by the user.
     written = policy.manual != (ReplicaPolicy.manual if state.manual_replicas is None else state.manual_replicas)
-    takes_precedence = policy.mode is not Mode.AUTO and (state.manual_is_law or written)
-    return replace(state, manual_replicas=policy.manual, manual_is_law=takes_precedence)
+    takes_precedence = policy.mode is not Mode.AUTO and (state.manual_takes_precedence or written)
+    return replace(state, manual_replicas=policy.manual, manual_takes_precedence=takes_precedence)
 
 
 def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
@@ -68,7 +68,7 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
         min(max(live.replicas, policy.replicas.min), policy.replicas.max) if ctx.is_paused else recommended.replicas
     )
     if policy.replicas.mode is not Mode.AUTO:
-        replicas = policy.replicas.manual if ctx.state.manual_is_law else live.replicas
+        replicas = policy.replicas.manual if ctx.state.manual_takes_precedence else live.replicas
     if ctx.target.conflict:
         # Another controller also sets the count. Never scale in, and scale out only when the conflict allows it.
         replicas = max(replicas, live.replicas) if ctx.target.may_grow else live.replicas

@@ -147,7 +147,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
     if ctx.is_paused:
         return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
-    requested = policy.replicas.mode is Mode.AUTO or ctx.state.manual_is_law or ctx.target.conflict
+    requested = policy.replicas.mode is Mode.AUTO or ctx.state.manual_takes_precedence or ctx.target.conflict
     size = "" if requested else " The replica count changes only when spec.replicas changes."
     modes = policy.modes.values()
     if Mode.AUTO not in modes:

@@ -292,7 +292,7 @@ class InitialValues:
 class ControllerState:
     """The state carried from one decision to the next. It is stored in status, except for `TRANSIENT_FIELDS`.
 
-    Field names are stored too, so renaming one needs a migration step in `stored/memory_versions.py`.
+    Field names are stored too, so renaming one needs a migration step in `stored/state_versions.py`.
     """
 
     settings: Settings | None = None
@@ -320,7 +320,7 @@ class ControllerState:
 
     manual_replicas: int | None = None
     """The last processed `spec.replicas`. When that field changes, scaling restarts once from the new count."""
-    manual_is_law: bool = False
+    manual_takes_precedence: bool = False
     """Whether the user wrote `spec.replicas` for a mode other than Auto, so that it is applied as is. The API server's
     default and a value left over from Auto mode do not count, so switching the mode keeps the current pods."""
     open_order: int | None = None

@@ -31,7 +31,7 @@ _TENANT_OR_TIER: Final = re.compile(rb'"(?:user|user_id|safety_identifier|servic
 
 
 @dataclass(slots=True)
-class Kind:
+class CallHistory:
     """The history of the calls that a provider cannot tell apart, except by their prompts.
 
     Attributes:
@@ -93,17 +93,17 @@ class RateLimits:
     """
 
     def __init__(self) -> None:
-        self._kinds: LRUCache[Hashable, Kind] = LRUCache(_MAX_KINDS)
+        self._kinds: LRUCache[Hashable, CallHistory] = LRUCache(_MAX_KINDS)
 
-    def kind(self, provider: str, target: Target, headers: Mapping[str, str], body: bytes | bytearray) -> Kind:
+    def kind(self, provider: str, target: Target, headers: Mapping[str, str], body: bytes | bytearray) -> CallHistory:
         """Classify a call. Any header may name a tenant."""
         named = frozenset(each for each in headers.items() if not PER_REQUEST_HEADER.fullmatch(each[0]))
         members = _TENANT_OR_TIER.findall(body)
-        new = Kind(target.operation is not Operation.OTHER, b"flex" in members)
+        new = CallHistory(target.operation is not Operation.OTHER, b"flex" in members)
         return self._kinds.setdefault((provider, target, hash((named, *members))), new)
 
     def deadlines(
-        self, kind: Kind, now: float, arrived_at: float, *, earlier_seconds: float | None, runs_queue: bool
+        self, kind: CallHistory, now: float, arrived_at: float, *, earlier_seconds: float | None, runs_queue: bool
     ) -> Iterator[Deadline]:
         """Yield the deadlines of a throttled request.
 

@@ -14,7 +14,7 @@ from agentscaler.gate.peers.group import Group
 from agentscaler.gate.peers.link import RefusedError
 from agentscaler.gate.peers.members import Peer
 from agentscaler.gate.peers.protocol import Forwarded
-from agentscaler.gate.peers.sessions import Kind, Sessions
+from agentscaler.gate.peers.sessions import Sessions, SessionType
 from agentscaler.gate.transport.agent import Agent
 from agentscaler.gate.transport.http import refusal
 from agentscaler_runtime import Runtime
@@ -157,7 +157,7 @@ def _finding_handles(
     read: Callable[[bytes], None], group: Group, exchange: Exchange, response: ClientResponse, *, local: bool
 ) -> Callable[[bytes], None]:
     """Extend the reader of a run's response, so that it also finds the handles that the agent issues."""
-    if not exchange.is_run or (exchange.session is not None and exchange.session.kind != Kind.HANDLE):
+    if not exchange.is_run or (exchange.session is not None and exchange.session.kind != SessionType.HANDLE):
         return read
     find_handles = group.affinity.reader(
         exchange.request.raw_path, response.status, response.headers, json_rpc=bool(exchange.messages), local=local

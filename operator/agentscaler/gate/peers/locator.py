@@ -16,7 +16,7 @@ from typing import Final
 from agentscaler.gate.peers.link import CALL_SECONDS, Link
 from agentscaler.gate.peers.members import Members, Peer, State
 from agentscaler.gate.peers.protocol import Call, Reply, digest
-from agentscaler.gate.peers.sessions import Kind, Session, Sessions
+from agentscaler.gate.peers.sessions import Session, Sessions, SessionType
 from agentscaler.gate.peers.tasks import Tasks
 
 HOLD_SECONDS: Final = 20.0
@@ -82,7 +82,9 @@ class Locator:
                     self.remember(session, peer)
             elif self._members.complete and (earlier := self._earlier_owners(session, replies)):
                 return self._choose(session, earlier)
-            elif session.kind != Kind.HANDLE and self._in_doubt():  # no pod claims a handle, so none needs to wait
+            elif (
+                session.kind != SessionType.HANDLE and self._in_doubt()
+            ):  # no pod claims a handle, so none needs to wait
                 await self._wait_for_news(until)
                 replies.clear()
             else:
@@ -104,7 +106,7 @@ class Locator:
 
     def _unowned(self, session: Session, replies: dict[Peer, Reply]) -> Peer | None:
         self._owners.pop(session, None)
-        if session.kind != Kind.CUSTOM:
+        if session.kind != SessionType.CUSTOM:
             return None  # the agent's own 404 tells the client to start a new session
         gates: dict[str, Peer | None] = {self._members.own_id: None} if self._accepting() else {}
         gates |= {peer.id: peer for peer, reply in replies.items() if reply.accepting and peer.state is State.READY}

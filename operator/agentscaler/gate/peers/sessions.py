@@ -45,7 +45,7 @@ def is_session_header(name: str) -> bool:
     return _HEADER_NAME.fullmatch(name.lower()) is not None and _RESERVED_HEADER.fullmatch(name.lower()) is None
 
 
-class Kind(StrEnum):
+class SessionType(StrEnum):
     """How a request names its session."""
 
     MCP = "mcp"
@@ -65,13 +65,13 @@ class Session(str):
 
     @property
     def kind(self) -> str:
-        """The value of a `Kind`."""
+        """The value of a `SessionType`."""
         return self.partition(":")[0]
 
 
 def handle_key(handle: str) -> Session:
     """Return the key under which a handle is routed."""
-    return Session(f"{Kind.HANDLE}:{digest(handle)}")
+    return Session(f"{SessionType.HANDLE}:{digest(handle)}")
 
 
 def names_sse_session(target: str) -> bool:
@@ -128,7 +128,7 @@ class Sessions:
     def named_in(self, headers: Mapping[str, str]) -> list[Session]:
         """Return the sessions in the case-insensitive headers of a request or response, with MCP's first."""
         return [
-            Session(f"{Kind.MCP if name == MCP_HEADER else Kind.CUSTOM}:{digest(f'{name}:{value}')}")
+            Session(f"{SessionType.MCP if name == MCP_HEADER else SessionType.CUSTOM}:{digest(f'{name}:{value}')}")
             for name in self._headers
             if (value := headers.get(name))
         ]
@@ -141,13 +141,13 @@ class Sessions:
             return None
         key = session_key(target)
         if len(key) <= _MAX_SSE_KEY and (key in self.streams or (messages and names_sse_session(target))):
-            return Session(f"{Kind.SSE}:{quote(key, errors='surrogateescape')}")
+            return Session(f"{SessionType.SSE}:{quote(key, errors='surrogateescape')}")
         handle = handles.of_messages(messages, headers)
         return None if handle is None else handle_key(handle)
 
     def owns(self, session: Session) -> bool:
         """Return whether requests of a session belong in this pod."""
-        if session.kind == Kind.SSE:
+        if session.kind == SessionType.SSE:
             return unquote(session.partition(":")[2], errors="surrogateescape") in self.streams
         return session in self._used_at or session in self._inactive or session in self._handles
 
@@ -181,12 +181,12 @@ class Sessions:
 
     def serving(self, session: Session | None) -> AbstractContextManager[None]:
         """Record that this pod handles a request of a session, including the time that it waits for a worker."""
-        return _NO_SESSION if session is None or session.kind == Kind.HANDLE else self._serving(session)
+        return _NO_SESSION if session is None or session.kind == SessionType.HANDLE else self._serving(session)
 
     @contextmanager
     def _serving(self, session: Session) -> Iterator[None]:
         self.requests.labels("local").inc()
-        if session.kind == Kind.CUSTOM and not self.owns(session):
+        if session.kind == SessionType.CUSTOM and not self.owns(session):
             self._deactivate(session)  # claimed now, so that concurrent first requests end up in one pod
         self._open[session] += 1
         self._touch(session)
@@ -201,18 +201,18 @@ class Sessions:
     def responded(self, session: Session | None, method: str, status: int, headers: Mapping[str, str]) -> None:
         """Record the agent's response headers. Call this before the client gets them."""
         ends = status == 404 or (method == "DELETE" and status < 300)
-        if session is not None and session.kind == Kind.MCP and ends:
+        if session is not None and session.kind == SessionType.MCP and ends:
             if self.owns(session):
                 self._deactivate(session)
         elif status < 400:
             for each in (session, *self.named_in(headers)):
-                if each is not None and each.kind in (Kind.MCP, Kind.CUSTOM):
+                if each is not None and each.kind in (SessionType.MCP, SessionType.CUSTOM):
                     self._activate(each)
 
     def _touch(self, session: Session) -> None:
         if session in self._used_at:
             self._activate(session)
-        elif session.kind == Kind.SSE and self.owns(session):
+        elif session.kind == SessionType.SSE and self.owns(session):
             self._stream_used_at = self._clock()
 
     def _record(self, session: Session) -> None:

@@ -1,4 +1,4 @@
-"""Leader election: alternates between standby and leading, so that at most one holder of a Lease writes."""
+"""Leader election: alternates between following and leading, so that at most one holder of a Lease writes."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Work = Callable[[], Coroutine[Any, Any, None]]
 
 
 class Election:
-    """Acquires a Lease, leads while holding it, and returns to standby when it is lost.
+    """Acquires a Lease, leads while holding it, and follows again when it is lost.
 
     Args:
         lease: The Lease.
@@ -34,7 +34,7 @@ class Election:
         self._timings = lease.candidate.timings
 
     async def run(self, stop: asyncio.Event, lead: Work) -> None:
-        """Alternate between standby and leading until `stop` is set, then release the Lease.
+        """Alternate between following and leading until `stop` is set, then release the Lease.
 
         Args:
             stop: Ends the election. `lead` must watch it too, and keeps the Lease until it returns.

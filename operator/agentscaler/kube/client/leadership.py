@@ -42,7 +42,7 @@ class Leadership:
     """
 
     def __init__(self, clock: Callable[[], float] = boot_seconds, *, within: Leadership | None = None) -> None:
-        """Start as a standby.
+        """Start as a follower.
 
         Args:
             clock: A monotonic clock, in seconds.

@@ -37,7 +37,7 @@ from agentscaler.kube.read.pods import OwnedPod, ReplicaSetFacts, pod_of, pod_wi
 from agentscaler.kube.read.scales import Scales
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import deployment_of, is_generic, parser_of, selector_of
-from agentscaler.kube.watch.cache import READ_SECONDS, Cache, Kind, View
+from agentscaler.kube.watch.cache import READ_SECONDS, Cache, View, WatchSpec
 from agentscaler.kube.watch.queries import Query
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -114,20 +114,20 @@ class Sources:
         self.discovery = Discovery(api)
         self.scales = Scales(api)
         self._workloads: dict[Resource, Cache[Any]] = {}
-        self._deployments = self._cache(Kind(DEPLOYMENTS, deployment_of, _OURS))
-        self._settings = self._cache(Kind(CONFIG_MAPS, config_map_facts, _OURS))
-        self._pods = self._cache(Kind(PODS, pod_of, _NAMED, key=_instance))
-        self._replica_sets = self._cache(Kind(REPLICA_SETS, replica_set_of, _NAMED, key=_instance))
-        self._standby_pods = self._cache(Kind(PODS, pod_of, Selector.parse(LABEL), key=_standby_of))
-        self._adopted_pods = self._cache(Kind(PODS, pod_of))
-        self._templated_pods = self._cache(Kind(PODS, pod_with_template))
-        self._adopted_replica_sets = self._cache(Kind(REPLICA_SETS, replica_set_of))
-        self._bases = self._cache(Kind(CONFIG_MAPS, files_of))
-        self._services = self._cache(Kind(SERVICES, lambda body: str(body["metadata"]["resourceVersion"]), _OURS))
+        self._deployments = self._cache(WatchSpec(DEPLOYMENTS, deployment_of, _OURS))
+        self._settings = self._cache(WatchSpec(CONFIG_MAPS, config_map_facts, _OURS))
+        self._pods = self._cache(WatchSpec(PODS, pod_of, _NAMED, key=_instance))
+        self._replica_sets = self._cache(WatchSpec(REPLICA_SETS, replica_set_of, _NAMED, key=_instance))
+        self._standby_pods = self._cache(WatchSpec(PODS, pod_of, Selector.parse(LABEL), key=_standby_of))
+        self._adopted_pods = self._cache(WatchSpec(PODS, pod_of))
+        self._templated_pods = self._cache(WatchSpec(PODS, pod_with_template))
+        self._adopted_replica_sets = self._cache(WatchSpec(REPLICA_SETS, replica_set_of))
+        self._bases = self._cache(WatchSpec(CONFIG_MAPS, files_of))
+        self._services = self._cache(WatchSpec(SERVICES, lambda body: str(body["metadata"]["resourceVersion"]), _OURS))
         # The later kind takes precedence: KEDA creates an HPA for each ScaledObject, but the user knows the latter.
         kinds = {"HorizontalPodAutoscaler": HORIZONTAL_POD_AUTOSCALERS, "ScaledObject": SCALED_OBJECTS}
         self._autoscalers = {
-            name: self._cache(Kind(resource, active_name, key=_target, optional=True))
+            name: self._cache(WatchSpec(resource, active_name, key=_target, optional=True))
             for name, resource in kinds.items()
         }
         api.on_write.add(self._wrote)
@@ -216,10 +216,10 @@ class Sources:
         if not isinstance(resource, Resource):
             return None
         if resource not in self._workloads:
-            self._workloads[resource] = self._cache(Kind(resource, parser_of(ref, resource)))
+            self._workloads[resource] = self._cache(WatchSpec(resource, parser_of(ref, resource)))
         return self._workloads[resource]
 
-    def _cache(self, kind: Kind[T]) -> Cache[T]:
+    def _cache(self, kind: WatchSpec[T]) -> Cache[T]:
         cache = Cache(self._watcher, kind, self._changed, clusterwide=self._clusterwide)
         self.caches.append(cache)
         return cache

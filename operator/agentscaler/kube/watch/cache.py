@@ -42,7 +42,7 @@ logger = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
-class Kind(Generic[T]):
+class WatchSpec(Generic[T]):
     """What a cache watches and what it keeps."""
 
     resource: Resource
@@ -106,7 +106,7 @@ class Cache(Generic[T]):
     """
 
     def __init__(
-        self, watcher: Watcher, kind: Kind[T], changed: Callable[[str], None], *, clusterwide: bool = True
+        self, watcher: Watcher, kind: WatchSpec[T], changed: Callable[[str], None], *, clusterwide: bool = True
     ) -> None:
         """Create an empty cache.
 

@@ -11,7 +11,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.client.errors import QueryError, TimedOut, Unreachable, is_rejected
 from agentscaler.signals.evaluation.derived import derive
-from agentscaler.signals.evaluation.readings import Kind, Reading
+from agentscaler.signals.evaluation.readings import Assessment, Reading
 from agentscaler.signals.query.plan import PRESET
 from agentscaler.signals.query.request import FIELDS
 from agentscaler.signals.query.templates import COPIES, JOBS
@@ -271,13 +271,13 @@ def _read(view: View, reading: Reading, problems: list[tuple[str, str]]) -> Sign
         health, detail = Health.PARTIAL, reading.partial
     if health is None:
         health, detail = Health.FRESH, reading.note
-        if reading.kind is Kind.QUANTILE:
+        if reading.kind is Assessment.QUANTILE:
             value, health, detail = _assess_quantile(view, reading, value, problems)
     return Signal(None if health in {Health.INVALID, Health.ERROR} else value, health, observed_at, detail)
 
 
 def _source_state(view: View, reading: Reading) -> tuple[Health | None, str, float | None]:
-    if reading.kind is Kind.TARGETS:
+    if reading.kind is Assessment.TARGETS:
         return None, "", view.now
     if len(reading.sources) == 1:
         return view.state(reading.sources[0])

@@ -39,7 +39,7 @@ Place = tuple[int, str]
 NOWHERE: Final[Place] = (0, "")
 
 
-class Kind(Enum):
+class Assessment(Enum):
     """How a signal is assessed."""
 
     PLAIN = auto()
@@ -55,7 +55,7 @@ class Reading:
     row: str
     scope: int
     """0 for rows of the preset's metrics, 1 for rows of the object's overrides."""
-    kind: Kind = Kind.PLAIN
+    kind: Assessment = Assessment.PLAIN
     sources: tuple[str, ...] = (PRESET,)
     """The sources that must be fresh."""
     max_value: float = _HIGHEST
@@ -153,7 +153,7 @@ def readings_of(
                 error=error,
                 partial=partial,
                 elsewhere=shared and draft.signal in QUEUE_SIGNALS and draft.scope == 0,
-                simple=draft.kind is Kind.PLAIN and draft.sources == (PRESET,) and not error and not partial,
+                simple=draft.kind is Assessment.PLAIN and draft.sources == (PRESET,) and not error and not partial,
             )
         )
     return tuple(result)
@@ -176,7 +176,7 @@ def _quantiles(place: _Place, request: SignalRequest, window: int) -> list[Readi
         counted = place.find(window_row("queueWaitCount", window))
         queue = place.find(S.QUEUE_DEPTH)
         judged: dict[str, Any] = {"count_rows": (counted,), "busy_row": busy, "waiting_row": queue}
-        result.append(place.read(S.QUEUE_WAIT, row, kind=Kind.QUANTILE, **judged))
+        result.append(place.read(S.QUEUE_WAIT, row, kind=Assessment.QUANTILE, **judged))
         if request.queue_wait_target_seconds is not None:
             late = quantile_row(S.LATE_RATIO, request.queue_wait_target_seconds, window)
             result.append(place.read(S.LATE_RATIO, late, max_value=1.0, **judged))
@@ -186,7 +186,7 @@ def _quantiles(place: _Place, request: SignalRequest, window: int) -> list[Readi
             place.read(
                 S.LATENCY,
                 row,
-                kind=Kind.QUANTILE,
+                kind=Assessment.QUANTILE,
                 count_rows=(place.find(window_row("latencyCount", window)), *_rate_over(place, window)),
                 busy_row=busy,
                 uncounted="runs ended, but none succeeded",
@@ -219,7 +219,7 @@ def _plain(place: _Place, *, gated: bool) -> list[Reading]:
         elif source.metric in OF_CONTAINERS:
             result.append(place.read(name, name.value, sources=("memory",)))
         elif name in {S.TARGETS, S.TARGETS_UP}:
-            result.append(Reading(name, name.value, 0, Kind.TARGETS))
+            result.append(Reading(name, name.value, 0, Assessment.TARGETS))
     return result
 
 

@@ -1,6 +1,6 @@
 """The controller state in `status.memory`: only the part that cannot be rebuilt from Prometheus after a restart.
 
-Every version reads what an older or a newer one wrote (see `memory_versions`). An unreadable value is dropped without
+Every version reads what an older or a newer one wrote (see `state_versions`). An unreadable value is dropped without
 affecting the others.
 """
 
@@ -13,12 +13,12 @@ from typing import Any, Final
 from pydantic import TypeAdapter, ValidationError
 
 from agentscaler.core.model.state import TRANSIENT_FIELDS, ControllerState, with_transient_fields
-from agentscaler.stored import memory_versions
-from agentscaler.stored.state_layout import from_stored, to_stored
+from agentscaler.stored import state_versions
+from agentscaler.stored.state_layout import from_stored, stored_key, to_stored
 
 MAX_CHANGES: Final = 40
 """The number of replica changes that are stored. Older ones are merged into the oldest stored change."""
-_REQUEST_FIELDS: Final = ("manual_replicas", "manual_is_law", "open_order", "stopped")
+_REQUEST_FIELDS: Final = ("manual_replicas", "manual_takes_precedence", "open_order", "stopped")
 """The fields that detect a new replica request. If they are stale, a restart repeats a request or misses one."""
 _LEARNING: Final = ("learned", "usage", "capacity", "pod_limit", "leak", "experiment")
 """The stored parts that take long to measure again."""
@@ -29,9 +29,9 @@ _ADAPTER: Final = TypeAdapter(ControllerState)
 _DEFAULT: Final = ControllerState()
 
 
-def encode(memory: ControllerState) -> dict[str, Any]:
+def encode(state: ControllerState) -> dict[str, Any]:
     """Return the state as plain JSON, without transient fields and defaults, and with numbers rounded to six digits."""
-    changes = memory.changes
+    changes = state.changes
     if len(changes) > MAX_CHANGES:
         # Merged changes appear later than they happened, so scaling policies can only become stricter.
         folded, kept = changes[:-MAX_CHANGES], changes[-MAX_CHANGES:]
@@ -39,12 +39,12 @@ def encode(memory: ControllerState) -> dict[str, Any]:
         changes = (replace(kept[0], amount=amount), *kept[1:])
     kept_fields = {field.name for field in fields(ControllerState)} - set(TRANSIENT_FIELDS)
     plain = to_stored(
-        _ADAPTER.dump_python(replace(memory, changes=changes), mode="json", include=kept_fields, exclude_defaults=True)
+        _ADAPTER.dump_python(replace(state, changes=changes), mode="json", include=kept_fields, exclude_defaults=True)
     )
-    if memory.settings is not None and memory.settings.workers:
+    if state.settings is not None and state.settings.workers:
         # An older operator sizes pods by this value. Without it, it would remove workers before it has added pods.
-        plain.setdefault("learned", {})["busy_level"] = max(int(memory.settings.workers / _OPEN_SLOTS), 1)
-    return {_VERSION: memory_versions.VERSION, **_rounded(plain)}
+        plain.setdefault("learned", {})["busy_level"] = max(int(state.settings.workers / _OPEN_SLOTS), 1)
+    return {_VERSION: state_versions.VERSION, **_rounded(plain)}
 
 
 def stored(status: Mapping[str, Any]) -> ControllerState:
@@ -68,27 +68,33 @@ def has_unsaved_learning(state: ControllerState, status: Mapping[str, Any]) -> b
     return any(new.get(key) != old.get(key) for key in _LEARNING)
 
 
-def replica_requests(memory: ControllerState) -> dict[str, Any]:
+def replica_requests(state: ControllerState) -> dict[str, Any]:
     """Return the part of `encode` that records the user's replica requests."""
-    return {name: value for name in _REQUEST_FIELDS if (value := getattr(memory, name)) != getattr(_DEFAULT, name)}
+    return {
+        stored_key(name): value
+        for name in _REQUEST_FIELDS
+        if (value := getattr(state, name)) != getattr(_DEFAULT, name)
+    }
 
 
 def stored_replica_requests(status: Mapping[str, Any]) -> dict[str, Any]:
     """Return the same fields from a status, without the cost of decoding the whole state."""
     core = (status.get("memory") or {}).get("core")
-    return {name: core[name] for name in _REQUEST_FIELDS if name in core} if isinstance(core, Mapping) else {}
+    return (
+        {key: core[key] for key in map(stored_key, _REQUEST_FIELDS) if key in core} if isinstance(core, Mapping) else {}
+    )
 
 
 def decode(plain: Mapping[str, Any]) -> ControllerState:
     """Parse what any version of `encode` wrote. Each unreadable part gets its default."""
-    rest = from_stored(memory_versions.current(plain, plain.get(_VERSION)))
+    rest = from_stored(state_versions.current(plain, plain.get(_VERSION)))
     while True:
         try:
-            memory = _ADAPTER.validate_python(rest)
+            state = _ADAPTER.validate_python(rest)
         except ValidationError as error:
             _drop(rest, error.errors(include_url=False, include_context=False)[0]["loc"])
         else:
-            return with_transient_fields(memory, _DEFAULT)
+            return with_transient_fields(state, _DEFAULT)
 
 
 def _drop(plain: dict[str, Any], place: tuple[int | str, ...]) -> None:

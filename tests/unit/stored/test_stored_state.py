@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from agentscaler.core.model.leak import NO_CLIMB
 from agentscaler.core.model.state import Change, ControllerState
-from agentscaler.stored import stored_memory
+from agentscaler.stored import stored_state
 from tests.support.core.worlds import START, Loop
 
 
@@ -15,7 +15,7 @@ def test_state_round_trips_without_transient_fields() -> None:
     loop = Loop(now=START - 5)
     loop.tick()
     memory = replace(loop.state, changes=(Change(START, 3),), cut_tokens=7.0)
-    back = stored_memory.decode(json.loads(json.dumps(stored_memory.encode(memory))))
+    back = stored_state.decode(json.loads(json.dumps(stored_state.encode(memory))))
     assert memory.work
     assert memory.peaks
     assert back == replace(memory, needs=(), known_since=None, work=(), peaks=(), called_at=0.0, climb=NO_CLIMB)
@@ -23,6 +23,6 @@ def test_state_round_trips_without_transient_fields() -> None:
 
 def test_long_change_history_is_merged_and_keeps_its_total() -> None:
     memory = ControllerState(changes=tuple(Change(START + n, 1) for n in range(100)))
-    back = stored_memory.decode(stored_memory.encode(memory))
-    assert len(back.changes) == stored_memory.MAX_CHANGES
+    back = stored_state.decode(stored_state.encode(memory))
+    assert len(back.changes) == stored_state.MAX_CHANGES
     assert sum(each.amount for each in back.changes) == 100

@@ -13,7 +13,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason, find_co
 from agentscaler.core.decide import decide
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.state import Capacity, Change, ControllerState, LatencyLimit, Lateness, Sample
-from agentscaler.stored import memory_versions, settings_file, stored_memory
+from agentscaler.stored import settings_file, state_versions, stored_state
 from agentscaler.stored.decision_records import from_json
 from tests.support import DATA
 from tests.support.core.worlds import START, Loop, workers
@@ -31,22 +31,22 @@ def kinds(plain: object, place: str = "") -> Iterator[tuple[str, type]]:
 
 
 def test_state_of_the_first_version_is_read_completely() -> None:
-    now = memory_versions.current(FIRST, None)
+    now = state_versions.current(FIRST, None)
     now["learned"]["busy_level"] = 78  # with this, an older operator keeps the 102 workers
-    assert stored_memory.encode(stored_memory.decode(FIRST)) == {**now, "version": memory_versions.VERSION}, (
-        "add a step to stored/memory_versions.py"
+    assert stored_state.encode(stored_state.decode(FIRST)) == {**now, "version": state_versions.VERSION}, (
+        "add a step to stored/state_versions.py"
     )
 
 
 def test_state_of_version_0_3_0_is_read_completely() -> None:
     """That release wrote the file, with a value other than the default in every field."""
     released = json.loads((STORED / "memory-0.3.0.json").read_text())
-    assert stored_memory.encode(stored_memory.decode(released)) == released
+    assert stored_state.encode(stored_state.decode(released)) == released
 
 
 def test_learned_values_of_a_running_service_are_migrated() -> None:
     status = json.loads((STORED / "status.json").read_text())
-    old, now = status["memory"]["core"], stored_memory.stored(status)
+    old, now = status["memory"]["core"], stored_state.stored(status)
     assert now.settings is not None
     assert (now.settings.replicas, now.settings.workers) == (1, 8)
     assert now.startup.seconds == old["learned"]["start_up_seconds"]
@@ -58,14 +58,14 @@ def test_learned_values_of_a_running_service_are_migrated() -> None:
 def test_results_of_capacity_trials_are_migrated() -> None:
     results = {"image": "agent:1", "proven_concurrency": 3.5, "ceiling": 4}
     bookkeeping = {"baseline_seconds": 5.0, "retesting": True, "trial": {"replicas": 4}, "latency_concurrency": 2.5}
-    state = stored_memory.decode({"version": 4, "capacity": results | bookkeeping})
+    state = stored_state.decode({"version": 4, "capacity": results | bookkeeping})
     assert (state.capacity, state.latency_limit) == (Capacity(**results), LatencyLimit(2.5))
-    assert stored_memory.encode(state)["capacity"] == results, "an older operator reads these after a rollback"
+    assert stored_state.encode(state)["capacity"] == results, "an older operator reads these after a rollback"
 
 
 def test_worker_caps_are_migrated() -> None:
     caps = {"worker_cap": 9, "kill_cap": {"workers": 5, "at": 1.0, "rest_seconds": 1.0}, "decided_at": START}
-    loop = Loop(state=stored_memory.decode(caps))
+    loop = Loop(state=stored_state.decode(caps))
     assert workers(loop.tick(worker_limit=9.0)) == 5
 
 
@@ -80,7 +80,7 @@ def test_last_minutes_of_a_version_3_record_are_migrated() -> None:
 
 
 def test_first_version_can_read_the_current_format() -> None:
-    first, now = dict(kinds(FIRST)), dict(kinds(stored_memory.encode(stored_memory.decode(FIRST))))
+    first, now = dict(kinds(FIRST)), dict(kinds(stored_state.encode(stored_state.decode(FIRST))))
     assert {place: kind for place, kind in now.items() if place in first and first[place] is not kind} == {}
 
 
@@ -88,9 +88,9 @@ def test_record_of_the_first_version_is_read_and_can_be_replayed() -> None:
     plain = json.loads((STORED / "record.json").read_text())
     assert "memory_version" not in plain
     record = from_json(plain)
-    known = stored_memory.decode(FIRST)
+    known = stored_state.decode(FIRST)
     for memory in (record.state, record.decision.state):
-        assert stored_memory.decode(stored_memory.encode(memory)) == known
+        assert stored_state.decode(stored_state.encode(memory)) == known
     assert decide(*record.inputs()).settings.replicas >= 1
 
 
@@ -104,15 +104,15 @@ def test_migration_steps_move_values_and_keep_the_rest() -> None:
     steps = (second, third)
     stored = {"learned": {"hold_seconds": 5, "busy_level": 3}}
     moved = {"learned": {"busy_level": 3}, "holds": {"peak": 5000}}
-    assert memory_versions.current(stored, None, steps) == moved
+    assert state_versions.current(stored, None, steps) == moved
     assert stored["learned"] == {"hold_seconds": 5, "busy_level": 3}
-    assert memory_versions.current({"holds": {"peak": 5}}, 2, steps) == {"holds": {"peak": 5000}}
+    assert state_versions.current({"holds": {"peak": 5}}, 2, steps) == {"holds": {"peak": 5000}}
     # Written by a newer operator.
-    assert memory_versions.current({"holds": {"peak": 5}}, 9, steps) == {"holds": {"peak": 5}}
-    assert memory_versions.current({"worker_cap": 3, "learned": "x"}, "x", steps)["worker_cap"] == 3
+    assert state_versions.current({"holds": {"peak": 5}}, 9, steps) == {"holds": {"peak": 5}}
+    assert state_versions.current({"worker_cap": 3, "learned": "x"}, "x", steps)["worker_cap"] == 3
 
 
-LEARNED = stored_memory.encode(ControllerState(changes=(Change(START, 3), Change(START, 4)), cut_tokens=7.0))
+LEARNED = stored_state.encode(ControllerState(changes=(Change(START, 3), Change(START, 4)), cut_tokens=7.0))
 
 
 @pytest.mark.parametrize(
@@ -129,13 +129,13 @@ LEARNED = stored_memory.encode(ControllerState(changes=(Change(START, 3), Change
     ],
 )
 def test_unreadable_value_is_dropped_alone(broken: dict[str, Any], lost: dict[str, Any]) -> None:
-    read = stored_memory.encode(stored_memory.decode(LEARNED | broken))
+    read = stored_state.encode(stored_state.decode(LEARNED | broken))
     assert read == {name: value for name, value in LEARNED.items() if name not in broken} | lost
 
 
 @pytest.mark.parametrize("status", [{}, {"memory": {}}, {"memory": {"core": "x"}}, {"memory": {"core": {"a": 1}}}])
 def test_status_without_state_gives_an_empty_state(status: dict[str, Any]) -> None:
-    assert stored_memory.stored(status) == ControllerState()
+    assert stored_state.stored(status) == ControllerState()
 
 
 def test_condition_with_an_unknown_reason_is_kept() -> None:
