@@ -36,14 +36,14 @@ from typing import Any, Final
 from weakref import WeakSet
 
 from agentscaler.controller import resolve
-from agentscaler.controller.apply.abandoned_sleepers import AbandonedSleepers
 from agentscaler.controller.apply.actuator import Actuator
 from agentscaler.controller.apply.leftover_marks import LeftoverMarks
 from agentscaler.controller.decide import decisions
-from agentscaler.controller.hurry_limit import HurryLimit
 from agentscaler.controller.observe.observer import LateRead, Observer, Reading
 from agentscaler.controller.report.reporter import Reporter
 from agentscaler.controller.scheduler import Scheduler
+from agentscaler.controller.sleep.abandoned_sleepers import AbandonedSleepers
+from agentscaler.controller.sleep.urgent_limit import UrgentLimit
 from agentscaler.controller.ticker import run_ticks
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.kube.client.api import KubeApi
@@ -97,7 +97,7 @@ class Loop:
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
         self._observer = Observer(api, targets, collector, telemetry, partial(self._hurry, is_report=True))
-        self._actuator = Actuator(api, gate_image, self._observer.dismiss_standby)
+        self._actuator = Actuator(api, gate_image, self._observer.sleep.dismiss_standby)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
         self._tick_seconds = tick_seconds
@@ -108,7 +108,7 @@ class Loop:
         self._follow_ups: WeakSet[asyncio.Task[None]] = WeakSet()
         self._hurried: set[tuple[str, bool]] = set()
         """The uids of the objects that wait to be reconciled outside of a pass, and whether that is for a report."""
-        self._hurry_limit = HurryLimit()
+        self._hurry_limit = UrgentLimit()
         self._sweepers = (
             LeftoverMarks(api, store, targets.namespaces, owns),
             AbandonedSleepers(api, store, targets.namespaces, owns),
@@ -243,7 +243,7 @@ class Loop:
         if inputs is None:
             self._scheduler.retry(item, now)  # The cache does not show the operator's last write yet.
             return
-        inputs = await observer.inspect_standby(tracked, inputs, reading)
+        inputs = await observer.sleep.inspect(inputs, reading.observation, progress.sleep)
         inputs = await observer.inspect_memory(item, inputs)
         inputs = decisions.propose(item, inputs)
         self._scheduler.decided(item, inputs)
@@ -299,7 +299,11 @@ class Loop:
 
     def _hurry(self, uid: str, *, is_report: bool = False) -> None:
         tracked = self._scheduler.objects.get(uid)
-        if tracked is not None and tracked.observation is not None and (uid, is_report) not in self._hurried:
+        if (
+            tracked is not None
+            and tracked.progress.sleep.observation is not None
+            and (uid, is_report) not in self._hurried
+        ):
             self._hurried.add((uid, is_report))
             self._follow_ups.add(self._start(self._reconcile_now(tracked, is_report=is_report)))
 

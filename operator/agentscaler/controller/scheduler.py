@@ -247,9 +247,11 @@ def _is_changing(tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> bo
         return False
     if workload is None or workload.changing or outcome.replicas != workload.replicas:
         return True
-    if progress.standby_told_at is not None and inputs.followed_backends:
+    if progress.sleep.standby_told_at is not None and inputs.followed_backends:
         return True
-    return bool(progress.marked or progress.freed_at or (outcome.delivered.waiting and progress.touches))
+    return bool(
+        progress.scale.marked or progress.settings.freed_at or (outcome.delivered.waiting and progress.settings.touches)
+    )
 
 
 def _is_starting(tracked: TrackedObject, inputs: Inputs, outcome: Outcome) -> bool:

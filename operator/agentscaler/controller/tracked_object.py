@@ -8,7 +8,6 @@ from dataclasses import dataclass, field
 from agentscaler.controller.tick_schedule import Due
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
-from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.defaults import DEFAULT_INTERVAL_SECONDS
@@ -43,8 +42,6 @@ class TrackedObject:
     # Observe
     is_late: bool = False
     """Whether it still waits for its history, or for its own queries of an earlier pass."""
-    observation: Observation | None = None
-    """The latest one while a standby runs, so that a wake need not wait for Prometheus. Otherwise None."""
 
     # Decide
     state: ControllerState | None = None
@@ -54,7 +51,7 @@ class TrackedObject:
     is_unapplied: bool = False
     """Whether the latest pass had no effect, because of a problem."""
 
-    # Apply and report
+    # Apply, report and sleep
     progress: WriteProgress = field(default_factory=WriteProgress)
 
     @property

@@ -150,7 +150,7 @@ class Bench:
         self.namespace = namespace
         self.path = DEPLOYMENTS.path(namespace, "one")
         self.deployment_writer = DeploymentWriter(api)
-        self.progress = WriteProgress()
+        self.progress = WriteProgress().template
         self.now = 0.0
 
     async def put(self, template: dict[str, Any]) -> str:

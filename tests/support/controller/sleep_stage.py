@@ -8,7 +8,7 @@ from copy import deepcopy
 from unittest.mock import patch
 
 from agentscaler.api.spec import parse_spec
-from agentscaler.controller.observe.gate_client import Poll
+from agentscaler.controller.sleep.gate_client import Poll
 from agentscaler.core.model.observation import SignalName
 from agentscaler.gate.standby_messages import Report
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
@@ -100,7 +100,7 @@ class Sleeper:
     def restart(self):
         """Start a new operator. Only the test's passes reconcile, because the others would use the real clock."""
         self.stage.start()
-        self.stage.loop._observer._gate_client = self.gates
+        self.stage.loop._observer.sleep._gate_client = self.gates
         self.stage.loop._hurry = lambda _uid: None
 
     def set_idle(self, seconds):

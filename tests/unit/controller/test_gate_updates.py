@@ -21,7 +21,7 @@ def updated(namespaces, **state_after_update):
     for now in range(0, 3600, 15):
         for index, facts in enumerate(fleet):
             updates.note(facts, now)
-            if updates.takes_turn(facts, WriteProgress(), 1, now):
+            if updates.takes_turn(facts, WriteProgress().template, 1, now):
                 fleet[index] = deployment(facts.namespace, "new", **state_after_update)
     return sum(each.template.gate_image == "new" for each in fleet)
 
@@ -39,17 +39,17 @@ def test_a_broken_image_stalls_only_its_trials(state):
 def test_a_namespace_with_broken_pods_does_not_hold_up_the_others():
     updates = GateUpdates("new")
     updates.note(deployment("a", "new", rolling_out=True), 0)
-    assert not updates.takes_turn(deployment("a"), WriteProgress(), 1, 0)
-    assert updates.takes_turn(deployment("b"), WriteProgress(), 1, 0)
+    assert not updates.takes_turn(deployment("a"), WriteProgress().template, 1, 0)
+    assert updates.takes_turn(deployment("b"), WriteProgress().template, 1, 0)
 
 
 def test_a_deleted_trial_is_forgotten():
     updates = GateUpdates("new")
     updates.note(deployment("a", "new", rolling_out=True), 0)
-    assert updates.takes_turn(deployment("a"), WriteProgress(), 1, 1000)
+    assert updates.takes_turn(deployment("a"), WriteProgress().template, 1, 1000)
 
 
 @pytest.mark.parametrize(("failure", "is_updated"), [("", False), ("ProgressDeadlineExceeded", True)])
 def test_only_a_stalled_rollout_is_interrupted(failure, is_updated):
     facts = deployment("a", "broken", rolling_out=True, failure=failure)
-    assert GateUpdates("new").takes_turn(facts, WriteProgress(), 1, 0) is is_updated
+    assert GateUpdates("new").takes_turn(facts, WriteProgress().template, 1, 0) is is_updated

@@ -11,8 +11,9 @@ from typing import Any
 
 import pytest
 
-from agentscaler.controller import hurry_limit, resolve, scheduler
+from agentscaler.controller import resolve, scheduler
 from agentscaler.controller.due_queue import DueQueue
+from agentscaler.controller.sleep import urgent_limit
 from agentscaler.core.model.observation import Health
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.status import document
@@ -170,7 +171,7 @@ async def test_spec_that_changes_during_the_queries_is_not_applied(
 async def test_object_that_is_hurried_during_the_queries_keeps_their_signals(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = await at_rest("a/one")
     tracked, collect, began = cluster.loop._scheduler.objects["a/one"], cluster.collect, cluster.now
-    tracked.observation, decision = observe(began - 60), tracked.decision
+    tracked.progress.sleep.observation, decision = observe(began - 60), tracked.decision
 
     async def hurry(*given: Any) -> Any:
         cluster.loop._scheduler.take(tracked, began + 1)
@@ -180,17 +181,17 @@ async def test_object_that_is_hurried_during_the_queries_keeps_their_signals(mon
     cluster.loop._scheduler.target_changed("a/one")
     await cluster.tick()
     assert tracked.decision is decision
-    assert tracked.observation.evaluated_at == began
+    assert tracked.progress.sleep.observation.evaluated_at == began
 
 
 async def test_stream_of_events_delays_neither_a_wake_nor_another_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hurry_limit, "BURST", 3)
-    monkeypatch.setattr(hurry_limit, "PER_SECOND", 1e-6)
+    monkeypatch.setattr(urgent_limit, "BURST", 3)
+    monkeypatch.setattr(urgent_limit, "PER_SECOND", 1e-6)
     cluster, hurried = await at_rest("busy/one", "other/one"), []
     for tracked in cluster.loop._scheduler.objects.values():
-        tracked.observation = observe(cluster.now)
+        tracked.progress.sleep.observation = observe(cluster.now)
     monkeypatch.setattr(cluster.loop._observer, "reread", lambda tracked, _: hurried.append(tracked.record.uid))
-    report = cluster.loop._observer._gate_client._changed
+    report = cluster.loop._observer.sleep._gate_client._changed
     for notify, uid in [(cluster.target_changed, "busy/one")] * 50 + [(cluster.target_changed, "other/one")]:
         notify(uid)
         await asyncio.sleep(0)

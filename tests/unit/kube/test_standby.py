@@ -9,9 +9,9 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.controller.observe.gate_client import Poll
-from agentscaler.controller.observe.standby import standby_of
-from agentscaler.controller.observe.standby_fit import fit
+from agentscaler.controller.sleep.gate_client import Poll
+from agentscaler.controller.sleep.standby_fit import fit
+from agentscaler.controller.sleep.standby_view import standby_of
 from agentscaler.gate.fair_queue import FairQueue
 from agentscaler.gate.standby.hold import UNATTENDED_SECONDS, Hold
 from agentscaler.gate.standby_messages import Backends, Report

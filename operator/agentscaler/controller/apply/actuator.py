@@ -14,7 +14,6 @@
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.controller.apply import last_version, sleep_label
 from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
 from agentscaler.controller.apply.deployment_writer import DeploymentWriter
 from agentscaler.controller.apply.disruption_protection import Protector
@@ -23,9 +22,11 @@ from agentscaler.controller.apply.peer_health import track_peers
 from agentscaler.controller.apply.peer_service import PeerService
 from agentscaler.controller.apply.scale import Scaler
 from agentscaler.controller.apply.settings_delivery import SettingsDelivery, unchecked
-from agentscaler.controller.apply.standby import Dismiss, StandbyWriter
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
 from agentscaler.controller.apply.workers_variable import restart_for_workers
+from agentscaler.controller.sleep import wake
+from agentscaler.controller.sleep.standby_writer import Dismiss
+from agentscaler.controller.sleep.writer import SleepWriter
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.settings import Settings
@@ -47,7 +48,7 @@ class Actuator:
         self._deployment_writer = DeploymentWriter(api, gate_image)
         self._peer_service = PeerService(api)
         self._scaler = Scaler(api)
-        self._standby = StandbyWriter(api, gate_image, dismiss)
+        self._sleep = SleepWriter(api, gate_image, dismiss)
         self._protector = Protector(api)
         self._gate_image = gate_image
 
@@ -67,12 +68,14 @@ class Actuator:
         if decision is None:
             return outcome
         if inputs.is_new_decision:
-            progress.wanted, progress.hold = decision.settings, inputs.hold
-        if progress.hold is not None:
-            outcome = replace(outcome, hold=progress.hold)
+            progress.scale.wanted, progress.scale.hold = decision.settings, inputs.hold
+        if progress.scale.hold is not None:
+            outcome = replace(outcome, hold=progress.scale.hold)
         if facts is None or wanted is None:
             return await self._clear_deletion_costs(inputs, outcome, progress)
-        if 0 < wanted < facts.replicas and (problem := await self._scaler.choose(inputs, facts, wanted, progress)):
+        if 0 < wanted < facts.replicas and (
+            problem := await self._scaler.choose(inputs, facts, wanted, progress.scale)
+        ):
             return self.cancel_scaling(outcome, problem)
         return replace(outcome, scale_to=wanted)
 
@@ -91,16 +94,12 @@ class Actuator:
         decision, facts, wanted = inputs.decision, inputs.live.workload, outcome.scale_to
         if decision is None or not inputs.is_new_decision or outcome.is_unapplied(inputs):
             return await self._wake_if_blocked(inputs, outcome, progress)
-        if facts is not None and sleep_label.is_due(inputs, facts):
-            if (facts := await sleep_label.add(self._api, inputs, facts, progress)) is None:
-                return replace(outcome, scale_to=None, missed=True)
-            outcome = replace(outcome, writes=(*outcome.writes, "standby"))
+        if facts is not None:
+            outcome, facts = await self._sleep.before_scaling(inputs, outcome, facts, progress.sleep)
+            if facts is None:
+                return self.postpone_scaling(outcome)
         if facts is not None and wanted is not None:
-            # Kubernetes divides a scale-out among the versions that have pods, so the old one has to start first.
-            is_burst = 0 < facts.replicas < wanted
-            if is_burst and await last_version.start_if_due(self._api, inputs, progress, is_burst=True):
-                return replace(outcome, scale_to=None, missed=True, writes=(*outcome.writes, "standby"))
-            written = await self._scaler.scale(inputs, facts, wanted, progress)
+            written = await self._scaler.scale(inputs, facts, wanted, progress.scale)
             if isinstance(written, Problem):
                 outcome = self.cancel_scaling(outcome, written)
             elif written:
@@ -115,24 +114,20 @@ class Actuator:
 
     async def stand_by(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Start or stop the standby, and keep its list of pods current. That list is also kept for a blocked object."""
-        written = inputs.live.standby is not None and await self._standby.write(inputs, outcome, progress)
-        if {"deployment", "scale"}.isdisjoint(outcome.writes):  # Otherwise the version that was read is outdated.
-            written |= await last_version.start_if_due(self._api, inputs, progress)
-            written |= await sleep_label.remove_if_over(self._api, inputs, progress)
-        return replace(outcome, writes=(*outcome.writes, "standby")) if written else outcome
+        return await self._sleep.after_scaling(inputs, outcome, progress.sleep)
 
     async def refresh(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Make running pods read changed settings and hints."""
         if inputs.decision is None or outcome.is_unapplied(inputs):
             return outcome
         outcome = await self._refresh_volumes(inputs, outcome, progress)
-        if outcome.problem is None and await self._hints.write(inputs, outcome.delivered, progress):
+        if outcome.problem is None and await self._hints.write(inputs, outcome.delivered, progress.settings):
             return replace(outcome, writes=(*outcome.writes, "hints"))
         return outcome
 
     async def protect(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Update the disruption marks. They also expire while the object is blocked."""
-        written, events = await self._protector.update(inputs, progress)
+        written, events = await self._protector.update(inputs, progress.protection)
         if not written and not events:
             return outcome
         writes = (*outcome.writes, "protection") if written else outcome.writes
@@ -140,19 +135,18 @@ class Actuator:
 
     async def _wake_if_blocked(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Start a pod of a sleeping service that gets no decisions until the user acts, so no request would wake it."""
-        facts, blocker = inputs.live.workload, inputs.blocker
-        is_blocked = blocker is not None and blocker.stalled and blocker.reason is not Reason.TARGET_SHARED
-        if not is_blocked or facts is None or not facts.slept_with or facts.replicas:
+        facts = inputs.live.workload
+        if facts is None or not wake.is_stranded(inputs, facts):
             return outcome
-        if await self._scaler.scale(inputs, facts, 1, progress) is not True:
+        if await self._scaler.scale(inputs, facts, 1, progress.scale) is not True:
             return outcome
         return replace(outcome, replicas=1, writes=(*outcome.writes, "scale"))
 
     async def _configure(self, inputs: Inputs, decision: Decision, progress: WriteProgress) -> Outcome:
         wrote_service = not inputs.live.unread and await self._peer_service.ensure(inputs, progress.peers)
-        wanted = decision.settings if inputs.is_new_decision else progress.wanted or decision.settings
+        wanted = decision.settings if inputs.is_new_decision else progress.scale.wanted or decision.settings
         wanted = replace(wanted, calls=calls_of_a_pod(inputs, wanted.replicas))
-        delivered = await self._delivery.write(inputs, wanted, progress)
+        delivered = await self._delivery.write(inputs, wanted, progress.settings)
         outcome = Outcome(
             delivered,
             problem=delivered.problem,
@@ -167,11 +161,11 @@ class Actuator:
         if not inputs.record.adopts and outcome.problem is None:
             outcome = await self._build(inputs, wanted, outcome, progress)
         elif outcome.problem is None:
-            outcome = await restart_for_workers(self._api, inputs, outcome, progress)
+            outcome = await restart_for_workers(self._api, inputs, outcome, progress.template)
         return outcome
 
     async def _build(self, inputs: Inputs, wanted: Settings, outcome: Outcome, progress: WriteProgress) -> Outcome:
-        built = await self._deployment_writer.ensure(inputs, outcome.delivered, wanted.replicas, progress)
+        built = await self._deployment_writer.ensure(inputs, outcome.delivered, wanted.replicas, progress.template)
         writes = outcome.writes
         if built.created or built.applied:
             writes = (*writes, "deployment", *(("restart",) if built.restarted else ()))
@@ -192,7 +186,7 @@ class Actuator:
 
     async def _refresh_volumes(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         try:
-            touched = await self._volume_refresh.again(inputs, outcome.delivered, progress)
+            touched = await self._volume_refresh.again(inputs, outcome.delivered, progress.settings)
         except KubeError as error:
             return replace(outcome, problem=outcome.problem or problem_of(error))
         return replace(outcome, writes=(*outcome.writes, "touch")) if touched else outcome
@@ -202,7 +196,7 @@ class Actuator:
         facts = inputs.live.workload
         if facts is None or facts.replicas != facts.status_replicas:
             return outcome
-        cleared = await self._scaler.clear(inputs, facts, progress)
+        cleared = await self._scaler.clear(inputs, facts, progress.scale)
         return replace(outcome, writes=(*outcome.writes, "deletion-cost")) if cleared else outcome
 
 

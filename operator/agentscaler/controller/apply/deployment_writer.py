@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.apply.gate_updates import GateUpdates
-from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, WriteProgress
+from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, TemplateProgress
 from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import (
     Conflict,
@@ -80,7 +80,7 @@ class DeploymentWriter:
         self._gate_updates = GateUpdates(gate_image)
 
     async def ensure(
-        self, inputs: Inputs, delivered: Delivered, replicas: int, progress: WriteProgress
+        self, inputs: Inputs, delivered: Delivered, replicas: int, progress: TemplateProgress
     ) -> DeploymentResult:
         """Create the Deployment, or update its pod template if that differs. Never raises a `KubeError`.
 
@@ -120,7 +120,7 @@ class DeploymentWriter:
             drifted = self._drifted(facts, progress, now)
             updates_gate = self._takes_gate_update(inputs, facts, progress)
             differs = facts.applied_hash != wanted or updates_gate
-            unowned = not facts.owned and progress.is_owner_refused(now)
+            unowned = not facts.owned and progress.own.is_owner_refused(now)
             has_metadata = facts.written_hash == wanted and (facts.owned or unowned)
             if (not differs and not drifted and has_metadata) or _wakes_first(inputs, facts, replicas):
                 return DeploymentResult(unowned=unowned)
@@ -145,7 +145,7 @@ class DeploymentWriter:
                 applied=True,
                 restarted=restarts,
                 restored=changed if drifted and facts.applied_hash == wanted else (),
-                unowned=not facts.owned and progress.is_owner_refused(now),
+                unowned=not facts.owned and progress.own.is_owner_refused(now),
             )
         except (Conflict, NotFound):
             return DeploymentResult(missed=True)
@@ -174,7 +174,7 @@ class DeploymentWriter:
                 found[name] = (await self._api.get(CONFIG_MAPS.path(record.namespace, name))).get("data") or {}
         return found
 
-    def _takes_gate_update(self, inputs: Inputs, facts: Workload, progress: WriteProgress) -> bool:
+    def _takes_gate_update(self, inputs: Inputs, facts: Workload, progress: TemplateProgress) -> bool:
         """Return whether it is this Deployment's turn to get the operator's gate image, and if so, use up the turn."""
         self._gate_updates.note(facts, inputs.now)
         if inputs.gate is None or inputs.gate.image:
@@ -186,7 +186,7 @@ class DeploymentWriter:
         unchanged = facts.is_current(inputs.record)
         return facts.template.gate_image if unchanged and facts.template.gate_image else self._gate_image
 
-    def _drifted(self, facts: Workload, progress: WriteProgress, now: float) -> bool:
+    def _drifted(self, facts: Workload, progress: TemplateProgress, now: float) -> bool:
         """Return whether the pod template was changed outside the operator since its last write.
 
         The check uses a fingerprint of the API server's response. The stored template never equals the written one
@@ -197,7 +197,7 @@ class DeploymentWriter:
         changed = facts.template.fingerprint != progress.fingerprint
         return changed and not 0 <= now - progress.restored_at < RESTORE_EVERY_SECONDS
 
-    async def _create(self, inputs: Inputs, body: Body, progress: WriteProgress, wanted: str) -> DeploymentResult:
+    async def _create(self, inputs: Inputs, body: Body, progress: TemplateProgress, wanted: str) -> DeploymentResult:
         """Create the Deployment. If one exists that the cache lacks, take it over or report the name conflict."""
         record = inputs.record
         try:
@@ -215,11 +215,11 @@ class DeploymentWriter:
             body["metadata"]["uid"] = found["metadata"]["uid"]
             await self._write(body, progress, inputs.now, template=differs)
             return DeploymentResult(applied=True)
-        progress.wrote_deployment(response, inputs.now)
+        progress.own.wrote_deployment(response, inputs.now)
         progress.fingerprint = fingerprint(response["spec"]["template"])
         return DeploymentResult(created=True)
 
-    async def _write(self, body: Body, progress: WriteProgress, now: float, *, template: bool) -> tuple[str, ...]:
+    async def _write(self, body: Body, progress: TemplateProgress, now: float, *, template: bool) -> tuple[str, ...]:
         """Update the Deployment to `body`, except for its replica count. Return the changed fields of its template.
 
         Args:
@@ -239,15 +239,15 @@ class DeploymentWriter:
                     raise
             else:
                 break
-        progress.wrote_deployment(response, now)
+        progress.own.wrote_deployment(response, now)
         if template:
             progress.fingerprint = fingerprint(response["spec"]["template"])
         return tuple(changed_fields(live["spec"]["template"], response["spec"]["template"], "spec.template"))
 
-    async def _change(self, live: Body, body: Body, progress: WriteProgress, now: float, *, template: bool) -> Body:
+    async def _change(self, live: Body, body: Body, progress: TemplateProgress, now: float, *, template: bool) -> Body:
         """Patch the version that was read. Retry without the ownerReference or foreign fields if those are rejected."""
         path = DEPLOYMENTS.path(body["metadata"]["namespace"], body["metadata"]["name"])
-        own, others = not progress.is_owner_refused(now) and not _is_owned(live, body), template
+        own, others = not progress.own.is_owner_refused(now) and not _is_owned(live, body), template
         refused = False
         while True:
             changes = _changes(live, body, template=template, others=others, own=own)
@@ -262,7 +262,7 @@ class DeploymentWriter:
                     raise
                 others = False  # fields that others added may be incompatible with the new template
             else:
-                progress.owner_refused_at = now if refused else progress.owner_refused_at
+                progress.own.owner_refused_at = now if refused else progress.own.owner_refused_at
                 return response
 
 

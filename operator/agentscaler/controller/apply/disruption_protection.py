@@ -11,7 +11,7 @@ from typing import NamedTuple
 from agentscaler.api.conditions import Reason
 from agentscaler.api.disruption import DisruptionProtection
 from agentscaler.controller.apply import disruption_budget
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import ProtectionProgress
 from agentscaler.kube.client.api import APPLY, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, problem_of, sentence
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS
@@ -41,7 +41,7 @@ class Protector:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
-    async def update(self, inputs: Inputs, progress: WriteProgress) -> tuple[bool, tuple[Event, ...]]:
+    async def update(self, inputs: Inputs, progress: ProtectionProgress) -> tuple[bool, tuple[Event, ...]]:
         """Return whether anything was written, and the events to emit. Never raises a `KubeError`."""
         workload = inputs.live.workload
         protection = inputs.spec.disruption_protection if inputs.spec is not None else None
@@ -64,7 +64,7 @@ class Protector:
         return marked or written, (*expired, *events)
 
     async def _budget(
-        self, inputs: Inputs, protection: DisruptionProtection, workload: Workload | None, progress: WriteProgress
+        self, inputs: Inputs, protection: DisruptionProtection, workload: Workload | None, progress: ProtectionProgress
     ) -> tuple[bool, tuple[Event, ...]]:
         """Make the budget cover the protected pods of a workload. Without one, remove the budget."""
         record = inputs.record

@@ -8,7 +8,7 @@ from __future__ import annotations
 from math import inf
 from typing import Final
 
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import TemplateProgress
 from agentscaler.kube.read.workload import Workload
 
 MAX_TRIALS: Final = 3
@@ -37,7 +37,7 @@ class GateUpdates:
         else:
             self._trials[facts.namespace] = now
 
-    def takes_turn(self, facts: Workload, progress: WriteProgress, pause_seconds: float, now: float) -> bool:
+    def takes_turn(self, facts: Workload, progress: TemplateProgress, pause_seconds: float, now: float) -> bool:
         """Return whether it is this Deployment's turn, and if so, use up the turn."""
         if not pause_seconds or facts.template.gate_image in {"", self._image} or facts.paused or facts.slept_with:
             return False

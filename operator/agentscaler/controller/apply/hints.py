@@ -9,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import SettingsProgress
 from agentscaler.core.model.policy import Mode
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import KubeError
@@ -42,7 +42,7 @@ class HintDelivery:
         self._api = api
         self._volume_refresh = VolumeRefresh(api)
 
-    async def write(self, inputs: Inputs, delivered: Delivered, progress: WriteProgress) -> bool:
+    async def write(self, inputs: Inputs, delivered: Delivered, progress: SettingsProgress) -> bool:
         """Update the hints of an existing file, and return whether it was written. Never raises a `KubeError`."""
         facts, hints = inputs.live.configmap, hints_of(inputs)
         if facts is None or not facts.ours or hints == settings_file.hints_of(facts.tuning):
@@ -58,8 +58,8 @@ class HintDelivery:
             response = await self._api.patch(path, body, content_type=MERGE, field_manager=MANAGER)
         except KubeError:
             return False  # The next pass tries again.
-        progress.wrote_config_map(response, inputs.now)
+        progress.own.wrote_config_map(response, inputs.now)
         # Runs are comparable only if all pods use the same horizon, so they should change it together.
         with suppress(KubeError):  # The kubelets also refresh the volume periodically.
-            await self._volume_refresh.once(inputs, f"{delivered.generation}-v{progress.config_map_version}")
+            await self._volume_refresh.once(inputs, f"{delivered.generation}-v{progress.own.config_map_version}")
         return True

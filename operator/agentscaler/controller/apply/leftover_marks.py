@@ -11,7 +11,7 @@ from contextlib import suppress
 
 from agentscaler.controller.apply import disruption_budget
 from agentscaler.controller.apply.disruption_protection import Change, annotate
-from agentscaler.controller.apply.sweeper import RETRY_SECONDS, Sweeper
+from agentscaler.controller.sweeper import RETRY_SECONDS, Sweeper
 from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
 from agentscaler.kube.client.paths import CONFIG_MAPS, PODS

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import replace
 
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import ScaleProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, Problem, problem_of
 from agentscaler.kube.client.paths import PODS
@@ -29,7 +29,7 @@ class Scaler:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
-    async def choose(self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress) -> Problem | None:
+    async def choose(self, inputs: Inputs, facts: Workload, wanted: int, progress: ScaleProgress) -> Problem | None:
         """Mark the pods that a scale-in is to remove, where that is possible. Return the problem if it fails."""
         if inputs.inspection.problem is not None or facts.removal_order is not RemovalOrder.DELETION_COST:
             return inputs.inspection.problem
@@ -39,7 +39,7 @@ class Scaler:
             return problem_of(error)
         return None
 
-    async def scale(self, inputs: Inputs, facts: Workload, wanted: int, progress: WriteProgress) -> bool | Problem:
+    async def scale(self, inputs: Inputs, facts: Workload, wanted: int, progress: ScaleProgress) -> bool | Problem:
         """Write the replica count. Return False if another writer has changed it, or the problem of a failure."""
         try:
             return await self._write(facts, wanted, progress, inputs.now)
@@ -48,7 +48,7 @@ class Scaler:
                 return replace(problem_of(error), message=forbidden_kind(facts.ref, error))
             return problem_of(error)
 
-    async def clear(self, inputs: Inputs, facts: Workload, progress: WriteProgress) -> bool:
+    async def clear(self, inputs: Inputs, facts: Workload, progress: ScaleProgress) -> bool:
         """Remove the operator's deletion costs after a scale-in, and return whether anything was written."""
         if not progress.marked:
             return False
@@ -62,7 +62,7 @@ class Scaler:
         progress.marked -= marked
         return bool(stay)
 
-    async def _mark(self, inputs: Inputs, wanted: int, progress: WriteProgress) -> None:
+    async def _mark(self, inputs: Inputs, wanted: int, progress: ScaleProgress) -> None:
         """Give the leaking pods that are being replaced, and then the idlest pods, the lowest deletion costs."""
         ready, busy = (
             [pod for pod in inputs.inspection.pods if pod.ready and not pod.terminating],
@@ -100,7 +100,7 @@ class Scaler:
         except (NotFound, Conflict):
             return  # the pod is already gone
 
-    async def _write(self, facts: Workload, wanted: int, progress: WriteProgress, now: float) -> bool:
+    async def _write(self, facts: Workload, wanted: int, progress: ScaleProgress, now: float) -> bool:
         """Write the replica count, unless another writer has changed it since it was read."""
         path = facts.resource.path(facts.namespace, facts.name, "scale")
         version = facts.resource_version
@@ -114,13 +114,13 @@ class Scaler:
                 # Usually only the workload's status has changed.
                 live = await self._api.get(path)
                 if live["metadata"]["uid"] == facts.uid and live["spec"].get("replicas") == wanted:
-                    progress.wrote_deployment(live, now)  # an earlier attempt succeeded
+                    progress.own.wrote_deployment(live, now)  # an earlier attempt succeeded
                     return True
                 if live["metadata"]["uid"] != facts.uid or (live["spec"].get("replicas") or 0) != facts.replicas:
                     return False
                 version = live["metadata"]["resourceVersion"]
             else:
-                progress.wrote_deployment(response, now)
+                progress.own.wrote_deployment(response, now)
                 return True
         return False
 

@@ -15,7 +15,7 @@ from agentscaler.controller.apply.file_worker import FileWorker
 from agentscaler.controller.apply.hints import hints_of
 from agentscaler.controller.apply.native_settings import NativeFile, file_of, native
 from agentscaler.controller.apply.volume_refresh import MAX_REFRESHES
-from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, WriteProgress, recovered_tuning
+from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, SettingsProgress, recovered_tuning
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import Settings
@@ -58,7 +58,7 @@ class SettingsDelivery:
         self._api = api
         self._files = FileWorker()
 
-    async def write(self, inputs: Inputs, wanted: Settings, progress: WriteProgress) -> Delivered:
+    async def write(self, inputs: Inputs, wanted: Settings, progress: SettingsProgress) -> Delivered:
         """Update the ConfigMap to `wanted`, as far as that is allowed now. Never raises a `KubeError`."""
         facts, spec = inputs.live.configmap, inputs.spec
         if spec is not None and not takes_settings(spec):
@@ -72,7 +72,9 @@ class SettingsDelivery:
         )
         delivered = await self._write(inputs, facts, target, rendered_file, progress)
         unowned = (
-            facts is not None and facts.owner != self._owner(inputs)["uid"] and progress.is_owner_refused(inputs.now)
+            facts is not None
+            and facts.owner != self._owner(inputs)["uid"]
+            and progress.own.is_owner_refused(inputs.now)
         )
         return replace(delivered, native=rendered_file.facts, unowned=unowned)
 
@@ -82,7 +84,7 @@ class SettingsDelivery:
         facts: ConfigMapFacts | None,
         target: Settings,
         rendered_file: NativeFile,
-        progress: WriteProgress,
+        progress: SettingsProgress,
     ) -> Delivered:
         if facts is None and not settings_file.has_any(target) and not rendered_file.based:
             return Delivered(DeliveryState.NOTHING_TUNED)
@@ -105,7 +107,7 @@ class SettingsDelivery:
         return await self._put(inputs, facts, data, rendered_file, progress)
 
     def _next_step(
-        self, inputs: Inputs, facts: ConfigMapFacts | None, wanted: Settings, progress: WriteProgress
+        self, inputs: Inputs, facts: ConfigMapFacts | None, wanted: Settings, progress: SettingsProgress
     ) -> Settings:
         """Return `wanted`, or an intermediate step that frees memory first so that a pod never exceeds its limit."""
         live = settings_file.settings_of(facts.tuning) if facts is not None and facts.tuning else None
@@ -136,7 +138,7 @@ class SettingsDelivery:
         return inputs.is_rolled_back or (last is not None and inputs.now - last < choice.min_restart_interval_seconds)
 
     def _file(
-        self, inputs: Inputs, facts: ConfigMapFacts | None, target: Settings, progress: WriteProgress, *, same: bool
+        self, inputs: Inputs, facts: ConfigMapFacts | None, target: Settings, progress: SettingsProgress, *, same: bool
     ) -> str:
         """Render `tuning.json` with a generation that no other content has had."""
         record = inputs.record
@@ -154,7 +156,7 @@ class SettingsDelivery:
         facts: ConfigMapFacts | None,
         data: dict[str, str],
         rendered_file: NativeFile,
-        progress: WriteProgress,
+        progress: SettingsProgress,
     ) -> Delivered:
         """Write all files in one request, so that pods see all of them or none."""
         record = inputs.record
@@ -177,7 +179,7 @@ class SettingsDelivery:
         return replace(self._delivery_state(inputs, progress), written=True, restored=restored)
 
     async def _resolve_name_conflict(
-        self, inputs: Inputs, owner: Body, data: dict[str, str], rendered_file: NativeFile, progress: WriteProgress
+        self, inputs: Inputs, owner: Body, data: dict[str, str], rendered_file: NativeFile, progress: SettingsProgress
     ) -> Delivered:
         """Handle an existing ConfigMap that the cache lacks: it is too new, has lost its label, or is foreign."""
         name = settings_name(inputs.record)
@@ -200,7 +202,7 @@ class SettingsDelivery:
         progress.name_taken_at = inputs.now
         return self._name_taken(inputs, progress)
 
-    def _name_taken(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
+    def _name_taken(self, inputs: Inputs, progress: SettingsProgress) -> Delivered:
         message = config_map_taken(inputs.record)
         return replace(
             self._delivery_state(inputs, progress), problem=Problem(Reason.NAME_TAKEN, message, stalled=True)
@@ -208,18 +210,18 @@ class SettingsDelivery:
 
     @staticmethod
     def _note(
-        response_body: Body, data: dict[str, str], rendered_file: NativeFile, inputs: Inputs, progress: WriteProgress
+        response_body: Body, data: dict[str, str], rendered_file: NativeFile, inputs: Inputs, progress: SettingsProgress
     ) -> None:
-        progress.wrote_config_map(response_body, inputs.now)
+        progress.own.wrote_config_map(response_body, inputs.now)
         progress.native, progress.native_file = rendered_file.text, rendered_file.file
         progress.tuning = settings_file.without_hints(data[SETTINGS_FILE])
         progress.tuning_written_at = progress.waiting_since = inputs.now
         # Pods that do not exist yet will start with the new file.
         progress.touches = 0 if inputs.live.workload is not None else MAX_REFRESHES
 
-    async def _owned(self, inputs: Inputs, facts: ConfigMapFacts, progress: WriteProgress) -> Delivered:
+    async def _owned(self, inputs: Inputs, facts: ConfigMapFacts, progress: SettingsProgress) -> Delivered:
         """Repair the ownerReference, which is outdated after the AgentDeployment or the Deployment was recreated."""
-        if facts.owner == self._owner(inputs)["uid"] or progress.is_owner_refused(inputs.now):
+        if facts.owner == self._owner(inputs)["uid"] or progress.own.is_owner_refused(inputs.now):
             return self._delivery_state(inputs, progress)
         try:
             response = await self._patch(inputs, facts, {}, progress)
@@ -227,10 +229,10 @@ class SettingsDelivery:
             return replace(self._delivery_state(inputs, progress), missed=True)
         except KubeError as error:
             return replace(self._delivery_state(inputs, progress), problem=problem_of(error))
-        progress.wrote_config_map(response, inputs.now)
+        progress.own.wrote_config_map(response, inputs.now)
         return replace(self._delivery_state(inputs, progress), written=True)
 
-    async def _patch(self, inputs: Inputs, facts: ConfigMapFacts, body: Body, progress: WriteProgress) -> Body:
+    async def _patch(self, inputs: Inputs, facts: ConfigMapFacts, body: Body, progress: SettingsProgress) -> Body:
         """Patch the ConfigMap with its ownerReference, or without it if only that is refused."""
         owner = self._owner(inputs)
         metadata = {
@@ -241,12 +243,12 @@ class SettingsDelivery:
         }
         path = CONFIG_MAPS.path(inputs.record.namespace, settings_name(inputs.record))
         write = partial(self._api.patch, path, content_type=MERGE, field_manager=MANAGER)
-        if facts.owner != owner["uid"] and not progress.is_owner_refused(inputs.now):
+        if facts.owner != owner["uid"] and not progress.own.is_owner_refused(inputs.now):
             try:
                 return await write({**body, "metadata": {**metadata, "ownerReferences": [owner]}})
             except Refused:
                 response = await write({**body, "metadata": metadata})
-                progress.owner_refused_at = inputs.now
+                progress.own.owner_refused_at = inputs.now
                 return response
         return await write({**body, "metadata": metadata})
 
@@ -256,7 +258,7 @@ class SettingsDelivery:
             return adopted_owner(workload.ref, workload.uid)
         return owner_of(inputs.record)
 
-    def _delivery_state(self, inputs: Inputs, progress: WriteProgress) -> Delivered:
+    def _delivery_state(self, inputs: Inputs, progress: SettingsProgress) -> Delivered:
         """Compute the delivery state from what the pods report."""
         generation = _generation(progress.tuning) or None
         if generation is None:
@@ -360,7 +362,7 @@ def unchecked(inputs: Inputs) -> Delivered:
     return Delivered(DeliveryState.UNCHECKED, generation, settings_file.text(settings, generation))
 
 
-def _restored(facts: ConfigMapFacts | None, progress: WriteProgress, file: str) -> str:
+def _restored(facts: ConfigMapFacts | None, progress: SettingsProgress, file: str) -> str:
     if progress.tuning is None:
         return ""
     if facts is None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import SettingsProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, NotFound
 from agentscaler.kube.client.paths import PODS
@@ -28,7 +28,7 @@ class VolumeRefresh:
     def __init__(self, api: KubeApi) -> None:
         self._api = api
 
-    async def again(self, inputs: Inputs, delivered: Delivered, progress: WriteProgress) -> bool:
+    async def again(self, inputs: Inputs, delivered: Delivered, progress: SettingsProgress) -> bool:
         """Trigger a volume refresh while pods have not reported, and return whether anything was written.
 
         Raises:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import TemplateProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, problem_of
 from agentscaler.kube.client.paths import DEPLOYMENTS
@@ -17,7 +17,7 @@ from agentscaler.kube.manifests.template_identity import RESTARTED_AT, WORKERS
 from agentscaler.status.facts import Inputs, Outcome
 
 
-async def restart_for_workers(api: KubeApi, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+async def restart_for_workers(api: KubeApi, inputs: Inputs, outcome: Outcome, progress: TemplateProgress) -> Outcome:
     """Restart the pods if the ConfigMap has another worker count than they started with. Never raises a `KubeError`."""
     facts, workers = inputs.live.workload, outcome.delivered.variable_workers
     if facts is None or workers is None or inputs.lacks_workers_variable or facts.workers == workers:
@@ -41,5 +41,5 @@ async def restart_for_workers(api: KubeApi, inputs: Inputs, outcome: Outcome, pr
         return replace(outcome, missed=True)
     except KubeError as error:
         return replace(outcome, problem=problem_of(error))
-    progress.wrote_deployment(response, inputs.now)
+    progress.own.wrote_deployment(response, inputs.now)
     return replace(outcome, writes=(*outcome.writes, "deployment", *(("restart",) if restarts else ())))

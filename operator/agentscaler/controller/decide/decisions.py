@@ -34,9 +34,9 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     record, resolved = tracked.record, tracked.resolved
     if resolved is None or not live.known:
         return
-    tracked.progress.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
+    tracked.progress.template.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
     state = stored_state.stored(record.status)
-    tracked.progress.saved_at = state.decided_at
+    tracked.progress.status.saved_at = state.decided_at
     if live.workload is not None and (template := live.workload.template).former_version:
         state = stored_state.with_version_renamed(state, template.former_version, template.version)
     text = recovered_tuning(record, live.configmap) if live.configmap is not None else None

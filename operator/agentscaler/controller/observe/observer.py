@@ -7,21 +7,18 @@ import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from agentscaler.controller.observe import blockers, wake
+from agentscaler.controller.observe import blockers
 from agentscaler.controller.observe.gate_checks import GateHistory, with_gate_problems
-from agentscaler.controller.observe.gate_client import GateClient
-from agentscaler.controller.observe.neighbor_cache import NeighborCache
 from agentscaler.controller.observe.pod_memory import with_pod_memory
 from agentscaler.controller.observe.pod_names import PodNames
-from agentscaler.controller.observe.standby import polled_addresses, standby_of
-from agentscaler.controller.observe.standby_fit import NO_GATE, Fit, fit, lacks_labels
 from agentscaler.controller.observe.wrong_framework import FrameworkCheck
+from agentscaler.controller.sleep.inspector import SleepInspector
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.client.api import KubeApi
-from agentscaler.kube.client.errors import Forbidden, KubeError, Problem, problem_of, sentence
+from agentscaler.kube.client.errors import KubeError, Problem, problem_of
 from agentscaler.kube.read.live_state import LiveState, PodFacts
 from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.read.targets import Targets
@@ -64,8 +61,7 @@ class Observer:
         telemetry: Telemetry,
         on_report: Callable[[str], None] = lambda _: None,
     ) -> None:
-        self._gate_client = GateClient(on_report)
-        self._neighbors = NeighborCache(api)
+        self.sleep = SleepInspector(api, on_report)
         self._api = api
         self._targets = targets
         self._collector = collector
@@ -117,13 +113,13 @@ class Observer:
 
     def reread(self, tracked: TrackedObject, now: float) -> Reading | None:
         """Return the current live state with the previous observation, or None unless the object has a standby."""
-        observation = tracked.observation
+        observation = tracked.progress.sleep.observation
         return None if observation is None else Reading(self._targets.current(tracked.record, now), observation)
 
     def keep_signals(self, tracked: TrackedObject, reading: Reading) -> None:
         """Keep the signals of a skipped pass for `reread`. A standby's events can make an object skip every pass."""
-        if tracked.observation is not None:
-            tracked.observation = reading.observation
+        if tracked.progress.sleep.observation is not None:
+            tracked.progress.sleep.observation = reading.observation
 
     def needs_history(self, tracked: TrackedObject, reading: Reading) -> bool:
         """Return whether the controller state of an object must be restored from past observations."""
@@ -139,8 +135,8 @@ class Observer:
         """Return the inputs of the later stages, or None if the live state predates the operator's last write."""
         tracked, live = item.tracked, reading.live
         if live.unread:
-            live = tracked.progress.with_own_writes(live)
-        if tracked.progress.is_ahead_of(live, now):
+            live = tracked.progress.own.with_own_writes(live)
+        if tracked.progress.own.is_ahead_of(live, now):
             return None
         record = tracked.record
         inputs = Inputs(
@@ -163,43 +159,6 @@ class Observer:
         if item.is_decision_due:
             gates.record(inputs.gate, inputs.observation)
         return values.replace(inputs, observation=with_gate_problems(inputs), gate_evidence=gates.evidence())
-
-    async def inspect_standby(self, tracked: TrackedObject, inputs: Inputs, reading: Reading) -> Inputs:
-        """Add the state of the standby, and while it waits to take over, the idle time of the agent's pods."""
-        facts, uid = inputs.live.standby, inputs.record.uid
-        if not inputs.live.known or (facts is None and tracked.observation is None):
-            return inputs
-        tracked.observation = reading.observation if facts is not None and facts.is_running else None
-        polls = self._gate_client.follow(uid, polled_addresses(inputs, facts) if facts else ())
-        if facts is None:
-            return inputs
-        standby = standby_of(inputs, facts, polls, tracked.progress.standby_problem)
-        labels, clash = await self._fit(inputs, is_urgent=bool(standby.request))
-        standby = replace(
-            standby,
-            clash=clash,
-            may_block_pod=wake.may_be_blocked(inputs),
-            has_new_template=wake.has_new_template(inputs),
-            wake_failure=wake.wake_failure(inputs),
-        )
-        pods = [pod.address for pod in inputs.live.pods if not pod.terminating]
-        is_heard = any(poll.report is not None for poll in polls.values())
-        if standby.ready_at is not None and is_heard and not standby.request and pods and all(pods):
-            standby = replace(standby, idle_seconds=await self._gate_client.idle_seconds(pods))
-        reports = (polls[pod.address].report for pod in facts.pods if pod.address)
-        followed = tuple(each.backends for each in reports if each and each.backends)
-        return values.replace(
-            inputs,
-            standby=standby,
-            standby_labels=labels,
-            is_wake_failure_final=wake.is_failure_final(inputs),
-            has_head_start=wake.has_head_start(inputs),
-            followed_backends=followed,
-        )
-
-    async def dismiss_standby(self, address: str, pod_uid: str) -> None:
-        """Send a dismissal for the apply stage, which has no client for pods."""
-        await self._gate_client.dismiss(address, pod_uid)
 
     async def inspect_memory(self, item: WorkItem, inputs: Inputs) -> Inputs:
         """Add the memory of each pod, if a due decision may have to replace a leaking one."""
@@ -238,30 +197,12 @@ class Observer:
         self._departures.pop(uid, None)
         self._gates.pop(uid, None)
         self._pod_names.pop(uid, None)
-        self._gate_client.follow(uid, ())
+        self.sleep.forget(uid)
 
     async def close(self) -> None:
         """End the polls and the queries."""
         self._framework_check.close()
-        await self._gate_client.close()
-
-    async def _fit(self, inputs: Inputs, *, is_urgent: bool) -> Fit:
-        """Return how a standby fits. A held request does not wait for a read."""
-        workload, policy = inputs.live.workload, inputs.policy.replicas.sleep if inputs.policy is not None else None
-        if workload is not None and not workload.template.gate_image:
-            return Fit(None, NO_GATE)
-        if workload is None or policy is None:
-            return Fit(None)
-        if not is_urgent:
-            lacks = lacks_labels(workload, inputs.live.standby)
-            await self._neighbors.refresh(workload.namespace, inputs.now, inputs.record.created_at, lacks_labels=lacks)
-        neighbors = self._neighbors.last(workload.namespace)
-        if isinstance(neighbors, Forbidden):
-            return Fit(None, sentence(str(neighbors)))
-        if neighbors is None:
-            return Fit(None)
-        record = inputs.record
-        return fit(record.name, workload, neighbors, shares_queue=inputs.shares_queue, is_adopted=record.adopts)
+        await self.sleep.close()
 
     async def _pods_of(self, workload: Workload) -> tuple[tuple[PodFacts, ...], Problem | None]:
         try:

@@ -39,7 +39,7 @@ class Reporter:
         not applied only causes a delay.
         """
         # An ongoing problem stays in status until this scale-in has succeeded.
-        problem = outcome.problem or tracked.progress.transient_problem
+        problem = outcome.problem or tracked.progress.status.transient_problem
         announced = replace(outcome, problem=problem)
         return await self._write(tracked, inputs, announced, (), must=True)
 
@@ -87,7 +87,9 @@ class Reporter:
         self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome, events: Iterable[Event], *, must: bool = False
     ) -> Problem | None:
         """Write the status, then the given events and those for condition transitions."""
-        written, problem, transitions = await self._status.write(inputs, outcome, tracked.progress, must=must)
+        written, problem, transitions = await self._status.write(
+            inputs, outcome, tracked.progress.status, tracked.progress.template.fingerprint, must=must
+        )
         if written:
             self._telemetry.wrote("status", "ok")
         for event in (*events, *transitions):

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.write_progress import StatusProgress
 from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Problem, problem_of
@@ -47,7 +47,7 @@ class StatusWriter:
         self._store = store
 
     async def write(
-        self, inputs: Inputs, outcome: Outcome, progress: WriteProgress, *, must: bool = False
+        self, inputs: Inputs, outcome: Outcome, progress: StatusProgress, fingerprint: str, *, must: bool = False
     ) -> tuple[bool, Problem | None, tuple[Event, ...]]:
         """Write the status if it differs in more than drifting numbers, or to save learning.
 
@@ -57,6 +57,7 @@ class StatusWriter:
             inputs: The object in this reconcile pass.
             outcome: What was done.
             progress: Write state from earlier passes.
+            fingerprint: That of the pod template after the operator's last write.
             must: Do not postpone the write, even under congestion, and report a problem if the object has changed.
 
         Returns:
@@ -75,11 +76,11 @@ class StatusWriter:
         if brief_outage and _may_keep_metrics_available(inputs, outcome):
             inputs = replace(inputs, decision=None)  # it changed nothing, and the outage may be brief
         old = record.status  # It is newer than that of `inputs` if a scale-in was announced.
-        basis = (old, *document.basis(inputs, outcome, progress.fingerprint))
+        basis = (old, *document.basis(inputs, outcome, fingerprint))
         saves = _is_save_due(inputs, outcome, progress)
         if basis == progress.status_basis and not saves:
             return False, None, ()
-        shown = document.shown(inputs, outcome, progress.fingerprint)
+        shown = document.shown(inputs, outcome, fingerprint)
         # The complete status is truncated, so it can equal the stored one although `shown` does not.
         new = document.whole(shown, inputs, outcome) if saves or document.needs_write(shown, old) else None
         if new is None or not (saves or document.needs_write(new, old)):
@@ -106,7 +107,7 @@ class StatusWriter:
         return True, None, tuple(_transitions(new, old))
 
 
-def _is_save_due(inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> bool:
+def _is_save_due(inputs: Inputs, outcome: Outcome, progress: StatusProgress) -> bool:
     """Return whether status must be written for the learned state alone. If nothing is new, the wait starts again."""
     if abs(inputs.now - progress.saved_at) < SAVE_SECONDS or inputs.decision is None or outcome.is_unapplied(inputs):
         return False

@@ -10,9 +10,9 @@ import logging
 from contextlib import suppress
 from typing import Final
 
-from agentscaler.controller.apply import last_version
-from agentscaler.controller.apply.standby import NOTICE_SECONDS
-from agentscaler.controller.apply.sweeper import RETRY_SECONDS, Sweeper
+from agentscaler.controller.sleep import last_version
+from agentscaler.controller.sleep.standby_writer import NOTICE_SECONDS
+from agentscaler.controller.sweeper import RETRY_SECONDS, Sweeper
 from agentscaler.gate.standby_messages import Backends
 from agentscaler.kube.client.errors import KubeError, NotFound
 from agentscaler.kube.client.paths import DEPLOYMENTS, PODS

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from agentscaler.controller.observe.gate_client import Poll
+from agentscaler.controller.sleep.gate_client import Poll
 from agentscaler.core.estimators.startup import MIN_OVERDUE_SECONDS
 from agentscaler.core.model.target import Standby
 from agentscaler.kube.manifests.standby import standby_name

@@ -10,7 +10,7 @@ import logging
 from functools import partial
 from typing import NamedTuple
 
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.sleep.state import SleepState
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, problem_of
 from agentscaler.kube.client.paths import REPLICA_SETS
@@ -23,24 +23,24 @@ from agentscaler.status.facts import Inputs
 log = logging.getLogger(__name__)
 
 
-async def start_if_due(api: KubeApi, inputs: Inputs, progress: WriteProgress, *, is_burst: bool = False) -> bool:
+async def start_if_due(api: KubeApi, inputs: Inputs, state: SleepState, *, is_burst: bool = False) -> bool:
     """Return whether the old ReplicaSet was scaled up. Never raises a `KubeError`."""
     workload, standby = inputs.live.workload, inputs.standby
     if workload is None or not inputs.record.adopts or not can_stand_in(workload):
-        progress.last_version_started_for = ""
+        state.last_version_started_for = ""
         return False
     # The user may have retired the old version, so it starts only if requests would otherwise be at risk.
     is_late = standby is None or standby.wake_failure or (standby.request and (is_burst or not inputs.has_head_start))
     can_wait = standby is not None and standby.ready_at is not None and not is_late
     # Once for each template, because a strategy that tolerates an unavailable pod removes the old one again.
-    if can_wait or not is_starting(workload) or progress.last_version_started_for == workload.template.fingerprint:
+    if can_wait or not is_starting(workload) or state.last_version_started_for == workload.template.fingerprint:
         return False
     try:
         written = await start(api, workload)
     except KubeError:
         return False
     if written is not None:
-        progress.last_version_started_for = workload.template.fingerprint
+        state.last_version_started_for = workload.template.fingerprint
     return bool(written)
 
 

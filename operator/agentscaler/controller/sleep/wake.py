@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.gate.defaults import STANDBY_HOLD_SECONDS
 from agentscaler.kube.client.errors import sentence
@@ -27,6 +28,13 @@ def has_new_template(inputs: Inputs) -> bool:
     if workload.paused or workload.slept_with not in {"", workload.template.fingerprint}:
         return True
     return not inputs.record.adopts and not workload.is_current(inputs.record)
+
+
+def is_stranded(inputs: Inputs, workload: Workload) -> bool:
+    """Return whether a sleeping service gets no decisions until the user acts."""
+    blocker = inputs.blocker
+    is_blocked = blocker is not None and blocker.stalled and blocker.reason is not Reason.TARGET_SHARED
+    return is_blocked and bool(workload.slept_with) and not workload.replicas
 
 
 def wake_failure(inputs: Inputs) -> str:

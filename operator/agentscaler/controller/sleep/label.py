@@ -5,7 +5,7 @@ from __future__ import annotations
 from contextlib import suppress
 from dataclasses import replace
 
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.sleep.state import SleepState
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, problem_of, sentence
 from agentscaler.kube.client.paths import DEPLOYMENTS
@@ -19,21 +19,21 @@ def is_due(inputs: Inputs, facts: Workload) -> bool:
     return _sleeps(inputs) and facts.slept_with != facts.template.fingerprint
 
 
-async def add(api: KubeApi, inputs: Inputs, facts: Workload, progress: WriteProgress) -> Workload | None:
+async def add(api: KubeApi, inputs: Inputs, facts: Workload, state: SleepState) -> Workload | None:
     """Write the label and return the new state. After a failure, return None: the last pod must stay."""
     metadata = {"resourceVersion": facts.resource_version, "labels": {ASLEEP: facts.template.fingerprint}}
     try:
         response = await api.patch(_path(facts), {"metadata": metadata}, field_manager=MANAGER)
     except KubeError as error:
         if problem_of(error).stalled:
-            progress.standby_problem = f"The operator cannot add the label {ASLEEP}. {sentence(str(error))}"
-            progress.standby_failed_at = inputs.now
+            state.standby_problem = f"The operator cannot add the label {ASLEEP}. {sentence(str(error))}"
+            state.standby_failed_at = inputs.now
         return None
-    progress.wrote_deployment(response, inputs.now)
+    state.own.wrote_deployment(response, inputs.now)
     return replace(facts, resource_version=response["metadata"]["resourceVersion"])
 
 
-async def remove_if_over(api: KubeApi, inputs: Inputs, progress: WriteProgress) -> bool:
+async def remove_if_over(api: KubeApi, inputs: Inputs, state: SleepState) -> bool:
     """Remove the label once a pod is ready or the user has stopped the service. Return whether it was removed."""
     facts, decision = inputs.live.workload, inputs.decision
     if facts is None or not facts.slept_with or decision is None or not inputs.is_new_decision or _sleeps(inputs):
@@ -43,7 +43,7 @@ async def remove_if_over(api: KubeApi, inputs: Inputs, progress: WriteProgress) 
         return False
     metadata = {"resourceVersion": facts.resource_version, "labels": {ASLEEP: None}}
     with suppress(KubeError):  # The next decision tries again.
-        progress.wrote_deployment(
+        state.own.wrote_deployment(
             await api.patch(_path(facts), {"metadata": metadata}, field_manager=MANAGER), inputs.now
         )
         return True

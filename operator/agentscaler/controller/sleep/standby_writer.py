@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from agentscaler.api.gate import Gate
-from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.controller.sleep.state import SleepState
 from agentscaler.gate.standby_messages import Backends
 from agentscaler.gate.transport.address import Address
 from agentscaler.kube.client.api import APPLY, JSON, KubeApi
@@ -46,53 +46,53 @@ class StandbyWriter:
         self._dismiss = dismiss
         self._gate_image = gate_image
 
-    async def write(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> bool:
+    async def write(self, inputs: Inputs, outcome: Outcome, state: SleepState) -> bool:
         """Make the standby follow the decision, and return whether anything was written. Never raises a `KubeError`."""
         facts, workload = inputs.live.standby, inputs.live.workload
         if facts is None or workload is None:
             return False
-        await self._dismiss_if_in_the_way(inputs, facts, progress)
+        await self._dismiss_if_in_the_way(inputs, facts, state)
         written = False
         try:
-            written = await self._name_pods(inputs, facts, _backends(inputs, workload, outcome), progress)
-            written |= await self._take_over(inputs, facts, progress)
+            written = await self._name_pods(inputs, facts, _backends(inputs, workload, outcome), state)
+            written |= await self._take_over(inputs, facts, state)
             if inputs.decision is not None and inputs.is_new_decision:
-                written |= await self._follow(inputs, facts, workload, outcome, progress)
+                written |= await self._follow(inputs, facts, workload, outcome, state)
             elif inputs.decision is None and inputs.standby is not None and inputs.standby.may_block_pod:
-                written |= await self._stop(inputs, facts, progress)
+                written |= await self._stop(inputs, facts, state)
         except _CannotStartError as error:
-            progress.standby_problem, progress.standby_failed_at = str(error), inputs.now
+            state.standby_problem, state.standby_failed_at = str(error), inputs.now
         except KubeError as error:
             if problem_of(error).stalled:  # Any other write is repeated in the next pass.
-                progress.standby_problem = f"The operator cannot write the standby. {sentence(str(error))}"
-                progress.standby_failed_at = inputs.now
+                state.standby_problem = f"The operator cannot write the standby. {sentence(str(error))}"
+                state.standby_failed_at = inputs.now
         return written
 
-    async def _dismiss_if_in_the_way(self, inputs: Inputs, facts: StandbyFacts, progress: WriteProgress) -> None:
+    async def _dismiss_if_in_the_way(self, inputs: Inputs, facts: StandbyFacts, state: SleepState) -> None:
         """End the holds of an evicted standby that alone blocks the first pod. Its annotation no longer reaches it."""
         if not facts.terminating:
             return
         # If the end of another pod makes enough room, the evicted standby can still hand its requests over.
         if facts.pods or facts.terminating[1:] or any(pod.terminating for pod in inputs.live.pods):
-            progress.other_pod_seen_at = inputs.now
-        pod, is_alone = facts.terminating[0], not 0 <= inputs.now - progress.other_pod_seen_at < _RELEASE_SECONDS
+            state.other_pod_seen_at = inputs.now
+        pod, is_alone = facts.terminating[0], not 0 <= inputs.now - state.other_pod_seen_at < _RELEASE_SECONDS
         if is_alone and pod.address and inputs.standby is not None and inputs.standby.may_block_pod:
             await self._dismiss(pod.address, pod.uid)
 
-    async def _take_over(self, inputs: Inputs, facts: StandbyFacts, progress: WriteProgress) -> bool:
+    async def _take_over(self, inputs: Inputs, facts: StandbyFacts, state: SleepState) -> bool:
         """Become the owner of a restored standby. If that is refused, the standby is managed all the same."""
         live = facts.deployment
-        if live is None or facts.is_foreign or live.controller or progress.is_owner_refused(inputs.now):
+        if live is None or facts.is_foreign or live.controller or state.own.is_owner_refused(inputs.now):
             return False
         body = {"metadata": {"uid": live.uid, "ownerReferences": [owner_of(inputs.record)]}}
         try:
             await self._api.patch(DEPLOYMENTS.path(live.namespace, live.name), body, field_manager=MANAGER)
         except Refused:
-            progress.owner_refused_at = inputs.now
+            state.own.owner_refused_at = inputs.now
             return False
         return True
 
-    async def _name_pods(self, inputs: Inputs, facts: StandbyFacts, wanted: Backends, progress: WriteProgress) -> bool:
+    async def _name_pods(self, inputs: Inputs, facts: StandbyFacts, wanted: Backends, state: SleepState) -> bool:
         """Annotate the standby's pods until they have read the list.
 
         A kubelet can miss an update, and would then refresh the file only at its next sync, a minute or more later.
@@ -100,12 +100,12 @@ class StandbyWriter:
         backends, reported = wanted.encode(), replace(wanted, has_failed=False).encode()
         outdated = [pod for pod in facts.pods if pod.backends != backends]
         if not outdated and all(each == reported for each in inputs.followed_backends):
-            progress.standby_told_at = None
+            state.standby_told_at = None
             return False
-        if not outdated and 0 <= inputs.now - (progress.standby_told_at or 0.0) < _REFRESH_SECONDS:
+        if not outdated and 0 <= inputs.now - (state.standby_told_at or 0.0) < _REFRESH_SECONDS:
             return False
-        progress.standby_told_at = inputs.now
-        progress.standby_changed_at = inputs.now if outdated else progress.standby_changed_at
+        state.standby_told_at = inputs.now
+        state.standby_changed_at = inputs.now if outdated else state.standby_changed_at
         for pod in outdated or facts.pods:
             annotations = {BACKENDS: backends} if outdated else {TOUCHED: f"{inputs.now:.0f}"}
             body = {"metadata": {"uid": pod.uid, "annotations": annotations}}
@@ -114,14 +114,14 @@ class StandbyWriter:
         return True
 
     async def _follow(
-        self, inputs: Inputs, facts: StandbyFacts, workload: Workload, outcome: Outcome, progress: WriteProgress
+        self, inputs: Inputs, facts: StandbyFacts, workload: Workload, outcome: Outcome, state: SleepState
     ) -> bool:
         record, gate = inputs.record, inputs.gate
         assert inputs.decision is not None
         if not inputs.decision.standby:
-            progress.standby_problem = ""
-            return await self._stop(inputs, facts, progress)
-        if progress.standby_problem and 0 <= inputs.now - progress.standby_failed_at < _RETRY_SECONDS:
+            state.standby_problem = ""
+            return await self._stop(inputs, facts, state)
+        if state.standby_problem and 0 <= inputs.now - state.standby_failed_at < _RETRY_SECONDS:
             return False
         basis = fingerprint([workload.template.fingerprint, record.spec_raw.get("gate"), inputs.standby_labels])
         is_current = facts.is_running and facts.deployment is not None and facts.deployment.applied_hash == basis
@@ -131,16 +131,16 @@ class StandbyWriter:
         if gate is not None and writes:
             await self._ensure_service(inputs, workload)
             await self._start(inputs, facts, gate, basis)
-        progress.standby_problem = ""
+        state.standby_problem = ""
         return writes
 
-    async def _stop(self, inputs: Inputs, facts: StandbyFacts, progress: WriteProgress) -> bool:
+    async def _stop(self, inputs: Inputs, facts: StandbyFacts, state: SleepState) -> bool:
         if inputs.wake_failure and not inputs.is_wake_failure_final:
             if any(pod.terminating for pod in inputs.live.pods):
-                progress.old_pod_seen_at = inputs.now
-            if 0 <= inputs.now - progress.old_pod_seen_at < _RELEASE_SECONDS:
+                state.old_pod_seen_at = inputs.now
+            if 0 <= inputs.now - state.old_pod_seen_at < _RELEASE_SECONDS:
                 return False  # The pod from before sleep holds a share of the quota, which it is about to release.
-        if inputs.wake_failure and 0 <= inputs.now - progress.standby_changed_at < NOTICE_SECONDS:
+        if inputs.wake_failure and 0 <= inputs.now - state.standby_changed_at < NOTICE_SECONDS:
             return False  # It has to read of the failure first, or it would wait for the pod that it blocks.
         if facts.is_running:
             path = DEPLOYMENTS.path(inputs.record.namespace, standby_name(inputs.record))

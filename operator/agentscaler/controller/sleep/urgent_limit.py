@@ -16,7 +16,7 @@ BURST: Final = 200
 _UNUSED_SECONDS: Final = 600.0
 
 
-class HurryLimit:
+class UrgentLimit:
     """Two rate limits for each namespace. The standbys' reports have their own, so that watch events delay no wake."""
 
     def __init__(self) -> None:
