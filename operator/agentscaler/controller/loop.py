@@ -4,8 +4,8 @@ Watch events arrive through two subscriptions: `Store` reports changed AgentDepl
 to their workloads, pods and ConfigMaps. An event or the object's own interval makes it due (`scheduler`).
 
 Every few seconds, a reconcile pass (`Loop.tick`) takes all due objects through five stages. It resolves and observes
-them together, and then runs `Loop._reconcile` for each. Each stage is one module or package. Stages neither import
-nor call each other, and all of them after the first use the resolved spec.
+them together, and then gives each its own task (`Loop._pass`). Each stage is one module or package. Stages neither
+import nor call each other, and all of them after the first use the resolved spec.
 
 1. `resolve` fills in the defaults of the spec.
 2. `observe` reads the cluster and Prometheus, for all due objects at once.
@@ -13,13 +13,14 @@ nor call each other, and all of them after the first use the resolved spec.
 4. `apply` writes the settings, the Deployment and the replica count.
 5. `report` writes status and events, and keeps decision records and metrics.
 
-A pass does not wait for the queries that an object has for itself, such as those of its overrides. The object
-continues when they end (`Loop._follow_up`), and skips the passes until then. The same holds for its history after a
-restart (`Loop._restore`). A pass waits only briefly for reads of the cluster. An object whose reads take longer is left
-as it is, and stays due. So does an object whose queries an overloaded pass has had no time for.
+The task of an object waits for the queries that it has for itself, such as those of its overrides, and for its history
+after a restart. The object skips passes until its task ends. A pass waits only briefly for reads of the cluster. An
+object whose reads take longer is left as it is, and stays due. So does an object whose queries an overloaded pass has
+had no time for.
 
-A request that a standby holds cannot wait for the next pass. While an object has a standby, each of its events
-reconciles it at once, with the signals of its last pass (`Loop._hurry`). Each namespace has a rate limit for that.
+A request that a standby holds (`sleep`) cannot wait for the next pass. While an object has a standby, each of its
+events reconciles it at once, with the signals of its last pass (`Loop._urgent`). Each namespace has a rate limit for
+that.
 
 A failure on one object does not affect the others.
 """
@@ -29,17 +30,17 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
-from weakref import WeakSet
 
 from agentscaler.controller import resolve
 from agentscaler.controller.apply.actuator import Actuator
 from agentscaler.controller.apply.leftover_marks import LeftoverMarks
 from agentscaler.controller.decide import decisions
-from agentscaler.controller.observe.observer import LateRead, Observer, Reading
+from agentscaler.controller.observe.batch import Batch, Reading
+from agentscaler.controller.observe.observer import Observer
 from agentscaler.controller.report.reporter import Reporter
 from agentscaler.controller.scheduler import Scheduler
 from agentscaler.controller.sleep.abandoned_sleepers import AbandonedSleepers
@@ -96,7 +97,7 @@ class Loop:
         owns: Callable[[str], bool] = lambda _: True,
     ) -> None:
         self._scheduler = Scheduler(store, owns, self._forget, tick_seconds)
-        self._observer = Observer(api, targets, collector, telemetry, partial(self._hurry, is_report=True))
+        self._observer = Observer(api, targets, collector, telemetry, partial(self._start_urgent, is_report=True))
         self._actuator = Actuator(api, gate_image, self._observer.sleep.dismiss_standby)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
@@ -105,10 +106,10 @@ class Loop:
         self._slots = Slots(MAX_CONCURRENT_RECONCILES, MAX_RECONCILES_OF_NAMESPACE)
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
-        self._follow_ups: WeakSet[asyncio.Task[None]] = WeakSet()
-        self._hurried: set[tuple[str, bool]] = set()
-        """The uids of the objects that wait to be reconciled outside of a pass, and whether that is for a report."""
-        self._hurry_limit = UrgentLimit()
+        self._reads: set[asyncio.Task[None]] = set()
+        self._waiting_urgent: dict[tuple[str, bool], asyncio.Task[None]] = {}
+        """By uid, and by whether a report has caused it."""
+        self._urgent_limit = UrgentLimit()
         self._sweepers = (
             LeftoverMarks(api, store, targets.namespaces, owns),
             AbandonedSleepers(api, store, targets.namespaces, owns),
@@ -125,7 +126,7 @@ class Loop:
             await run_ticks(
                 self.tick, lambda: self._tick_seconds + self._scheduler.tick_shift(), self._telemetry, stop, self._wake
             )
-            for task in self._follow_ups:
+            for task in (*self._reads, *self._waiting_urgent.values()):
                 task.cancel()  # A slow query must not use up the grace period.
             await self.finish()
         finally:
@@ -143,14 +144,11 @@ class Loop:
             with self._isolated(item):
                 resolve.resolve_spec(item.tracked)
 
-        readings, late = await self._observer.read(items, now, self._patience_seconds)
-        for read in late:
-            for item in read.items:
-                item.tracked.is_late = True
-            self._follow_ups.add(self._start(self._follow_up(read, now)))
-        if tasks := self._dispatch([item for item in items if not item.tracked.is_late], readings, now):
+        batches = await self._observer.read(items, now, self._patience_seconds)
+        tasks = [self._start_batch(each) for each in batches]
+        if tasks and tasks[0]:
             # Writes may wait for the rate limiter. An object that is still being written skips the next pass.
-            await asyncio.wait(tasks, timeout=self._tick_seconds)
+            await asyncio.wait(tasks[0], timeout=self._tick_seconds)
         self._reporter.publish_totals()
         for each in self._sweepers:
             if each.is_due(now):
@@ -158,81 +156,52 @@ class Loop:
         if self._reporter.leftover_gates.is_due:
             self._start(self._reporter.leftover_gates.warn(now))
 
-    async def _follow_up(self, late: LateRead, now: float) -> None:
-        """Continue the pass at `now` for some late objects."""
-        try:
-            readings = await self._observer.read_late(late, now)
-        except Exception:  # As after a failed pass, the objects stay due.
-            log.exception("tick failed")
-            self._telemetry.failed()
+    async def _pass(self, item: WorkItem, batch: Batch) -> None:
+        """The task of one due object."""
+        tracked = item.tracked
+        reading = await batch.reading(item.uid)
+        if reading is None:
+            if not item.is_decision_due:
+                self._scheduler.target_changed(item.uid)  # Otherwise it would wait for its next decision.
             return
-        finally:
-            for item in late.items:
-                item.tracked.is_late = False
-        self._dispatch(late.items, readings, now)
+        history = await batch.history(item.uid)
+        if self._scheduler.objects.get(item.uid) is not tracked:
+            self._observer.forget(item.uid)  # Its namespace was released during the reads.
+        elif item.is_overtaken:
+            self._observer.keep_signals(tracked, reading)
+        elif not self._scheduler.is_outdated(tracked):
+            await self._in_turn(item, reading, history, batch.now)
+            self._telemetry.progressed()
 
-    def _dispatch(
-        self, items: Sequence[WorkItem], readings: Mapping[str, Reading], now: float
-    ) -> list[asyncio.Task[None]]:
-        """Continue with the objects that have a reading, and return the tasks that do so."""
-        complete, restored = [], []
-        for item in items:
-            if (reading := readings.get(item.uid)) is None:
-                if not item.is_decision_due:
-                    self._scheduler.target_changed(item.uid)  # Otherwise it would wait for its next decision.
-            elif self._observer.needs_history(item.tracked, reading):
-                item.tracked.is_late = True
-                restored.append(item)
-            else:
-                complete.append(item)
-        tasks = self._start_reconciling(complete, readings, {}, now)
-        if restored:
-            tasks.append(self._start(self._restore(restored, readings, now)))
-            self._follow_ups.add(tasks[-1])
-        return tasks
+    async def _urgent(self, tracked: TrackedObject, *, is_report: bool) -> None:
+        """The task of an object with a standby, after an event or a report."""
+        await self._urgent_limit.take(tracked.record.namespace, is_report=is_report)
+        while tracked.task is not None and tracked.is_being_written:
+            await asyncio.wait([tracked.task])
+        del self._waiting_urgent[tracked.record.uid, is_report]
+        now = time.time()
+        if tracked.progress.sleep.observation is None or (item := self._scheduler.take(tracked)) is None:
+            return
+        with self._isolated(item):
+            resolve.resolve_spec(tracked)
+            if (reading := self._observer.reread(tracked, now)) is not None:
+                await self._in_turn(item, reading, {}, now)
 
-    async def _restore(self, items: Sequence[WorkItem], readings: Mapping[str, Reading], now: float) -> None:
-        """Continue the pass at `now` for each object as soon as its history has been read."""
-        waiting = {item.uid: item for item in items}
-        tasks: list[asyncio.Task[None]] = []
-
-        def resume(uids: Collection[str], history: History) -> None:
-            complete = [waiting.pop(uid) for uid in uids]
-            for item in complete:
-                item.tracked.is_late = False
-            tasks.extend(self._start_reconciling(complete, readings, history, now))
-
-        try:
-            history = await self._observer.history(items, now, resume)
-            resume(list(waiting), history)
-        except Exception:  # As after a failed pass, the objects stay due.
-            log.exception("tick failed")
-            self._telemetry.failed()
-        finally:
-            for item in waiting.values():
-                item.tracked.is_late = False
-        if tasks:
-            await asyncio.wait(tasks)
-
-    def _start_reconciling(
-        self, items: Sequence[WorkItem], readings: Mapping[str, Reading], history: History, now: float
-    ) -> list[asyncio.Task[None]]:
-        """Start to reconcile the objects whose readings are still valid."""
-        tasks = []
-        for item in items:
-            tracked, reading = item.tracked, readings[item.uid]
-            if self._scheduler.objects.get(item.uid) is not tracked:
-                self._observer.forget(item.uid)  # Its namespace was released during the reads.
-                continue
-            if tracked.is_being_written or tracked.hurried_at > now:
-                self._observer.keep_signals(tracked, reading)
-                continue  # It was reconciled during the reads, so they are outdated.
-            if self._scheduler.is_outdated(tracked):
-                continue
-            tracked.task = self._start(self._in_turn(item, reading, history, now))
-            tracked.task.add_done_callback(lambda _: self._telemetry.progressed())
-            tasks.append(tracked.task)
-        return tasks
+    async def _in_turn(self, item: WorkItem, reading: Reading, history: History, now: float) -> None:
+        """Make the current task the object's only writer, and reconcile it. This is the one way into `_reconcile`."""
+        item.tracked.task = asyncio.current_task()
+        async with self._slots.of(item.tracked.record.namespace):
+            # An object at rest never waits for I/O. Without this, thousands of them would delay probes and the Lease.
+            await asyncio.sleep(0)
+            if item.tracked.state is None:  # Replaying a history costs several decisions, so it takes a turn too.
+                with self._isolated(item):
+                    decisions.restore_state(item.tracked, reading.live, history.get(item.uid, ()))
+            if not item.has_failed:
+                with self._isolated(item):
+                    await self._reconcile(item, reading, now)
+            if item.has_failed:
+                with self._isolated(item):  # The inputs are now blocked, so this only reports the error in status.
+                    await self._reconcile(item, reading, now)
 
     async def _reconcile(self, item: WorkItem, reading: Reading, now: float) -> None:
         """Take one object from what was read to its status. Each step uses only the results of earlier steps."""
@@ -285,7 +254,6 @@ class Loop:
     async def finish(self) -> None:
         """Wait for the late objects and for the writes in progress."""
         await asyncio.gather(*self._tasks, return_exceptions=True)
-        await asyncio.gather(*self._tasks, return_exceptions=True)  # the writes that late objects have started
 
     def _start(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         task = asyncio.create_task(work)
@@ -295,44 +263,30 @@ class Loop:
 
     def _target_changed(self, uid: str) -> None:
         self._scheduler.target_changed(uid)
-        self._hurry(uid)
+        self._start_urgent(uid)
 
-    def _hurry(self, uid: str, *, is_report: bool = False) -> None:
-        tracked = self._scheduler.objects.get(uid)
-        if (
-            tracked is not None
-            and tracked.progress.sleep.observation is not None
-            and (uid, is_report) not in self._hurried
-        ):
-            self._hurried.add((uid, is_report))
-            self._follow_ups.add(self._start(self._reconcile_now(tracked, is_report=is_report)))
+    def _start_urgent(self, uid: str, *, is_report: bool = False) -> None:
+        tracked, key = self._scheduler.objects.get(uid), (uid, is_report)
+        if tracked is not None and tracked.progress.sleep.observation is not None and key not in self._waiting_urgent:
+            self._waiting_urgent[key] = self._start(self._urgent(tracked, is_report=is_report))
 
-    async def _reconcile_now(self, tracked: TrackedObject, *, is_report: bool) -> None:
-        await self._hurry_limit.take(tracked.record.namespace, is_report=is_report)
-        while tracked.task is not None and tracked.is_being_written:
-            await asyncio.wait([tracked.task])
-        self._hurried.discard((tracked.record.uid, is_report))
-        now = time.time()
-        if (item := self._scheduler.take(tracked, now)) is None:
-            return
-        with self._isolated(item):
-            resolve.resolve_spec(tracked)
-            if (reading := self._observer.reread(tracked, now)) is not None:
-                tracked.task = self._start(self._in_turn(item, reading, {}, now))
+    def _start_batch(self, batch: Batch) -> list[asyncio.Task[None]]:
+        """Start the remaining reads of a batch, and return the tasks of its objects."""
+        read = self._start(batch.read())
+        read.add_done_callback(partial(self._close_batch, batch))
+        self._reads.add(read)
+        tasks = []
+        for item in batch.items:
+            item.tracked.pass_task = self._start(self._pass(item, batch))
+            tasks.append(item.tracked.pass_task)
+        return tasks
 
-    async def _in_turn(self, item: WorkItem, reading: Reading, history: History, now: float) -> None:
-        async with self._slots.of(item.tracked.record.namespace):
-            # An object at rest never waits for I/O. Without this, thousands of them would delay probes and the Lease.
-            await asyncio.sleep(0)
-            if item.tracked.state is None:  # Replaying a history costs several decisions, so it takes a turn too.
-                with self._isolated(item):
-                    decisions.restore_state(item.tracked, reading.live, history.get(item.uid, ()))
-            if not item.has_failed:
-                with self._isolated(item):
-                    await self._reconcile(item, reading, now)
-            if item.has_failed:
-                with self._isolated(item):  # The inputs are now blocked, so this only reports the error in status.
-                    await self._reconcile(item, reading, now)
+    def _close_batch(self, batch: Batch, read: asyncio.Task[None]) -> None:
+        self._reads.discard(read)
+        batch.close()
+        if not read.cancelled() and (error := read.exception()):
+            log.error("tick failed", exc_info=error)
+            self._telemetry.failed()
 
     @contextmanager
     def _isolated(self, item: WorkItem) -> Iterator[None]:

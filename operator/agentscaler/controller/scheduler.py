@@ -108,12 +108,12 @@ class Scheduler:
         items = (self._select(uid, now, target_changed=uids[uid]) for uid in self._in_turns(uids))
         return [item for item in items if item is not None]
 
-    def take(self, tracked: TrackedObject, now: float) -> WorkItem | None:
+    def take(self, tracked: TrackedObject) -> WorkItem | None:
         """Return the work for a decision outside of a pass, or None if the object has to wait for one."""
         record = self._store.get(tracked.record.uid)
         if record is None or record.deleting or self.objects.get(record.uid) is not tracked or tracked.state is None:
             return None
-        tracked.record, tracked.hurried_at = record, now
+        tracked.record = record
         return WorkItem(tracked, is_decision_due=True, is_changing=True)
 
     def is_outdated(self, tracked: TrackedObject) -> bool:
@@ -186,7 +186,7 @@ class Scheduler:
         if record.deleting:
             return None
         tracked = self.objects.get(uid) or self._admit(record)
-        if tracked is None or tracked.is_being_written or tracked.is_late:
+        if tracked is None or tracked.is_busy:
             self._notified[uid] = target_changed  # It waits for the next pass.
             return None
         tracked.record = record

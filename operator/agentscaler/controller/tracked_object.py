@@ -29,19 +29,18 @@ class TrackedObject:
     """Whether its pods have changed since the last decision. A start or a restart can end before the next one."""
     is_starting: bool = False
     """Whether its first pods are running but have not reported everything."""
+
+    # Loop
+    pass_task: asyncio.Task[None] | None = None
+    """The task of its latest pass."""
     task: asyncio.Task[None] | None = None
-    hurried_at: float = 0.0
-    """When it was last reconciled outside of a pass."""
+    """The latest task that has begun to reconcile it: that of a pass, or an urgent one."""
 
     # Resolve
     resolved_generation: int = -1
     resolved: Resolved | None = None
     """None while the spec is invalid."""
     request: SignalRequest | None = None
-
-    # Observe
-    is_late: bool = False
-    """Whether it still waits for its history, or for its own queries of an earlier pass."""
 
     # Decide
     state: ControllerState | None = None
@@ -66,8 +65,13 @@ class TrackedObject:
 
     @property
     def is_being_written(self) -> bool:
-        """Whether its latest pass has not ended, usually because it waits for the write rate limit."""
+        """Whether its latest reconciliation has not ended, usually because it waits for the write rate limit."""
         return self.task is not None and not self.task.done()
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether it skips the next pass, because its reads or its writes have not ended."""
+        return self.is_being_written or (self.pass_task is not None and not self.pass_task.done())
 
     @property
     def is_scaled_to_zero(self) -> bool:
@@ -86,6 +90,15 @@ class WorkItem:
     """Whether the pass follows a change that is in progress, or that no decision has seen yet."""
     has_failed: bool = False
     """Whether a stage raised an exception. Later stages then only report the error."""
+    _previous_task: asyncio.Task[None] | None = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._previous_task = self.tracked.task
+
+    @property
+    def is_overtaken(self) -> bool:
+        """Whether an urgent reconciliation has begun since the item was selected, so that its reads are outdated."""
+        return self.tracked.task is not self._previous_task
 
     @property
     def uid(self) -> str:

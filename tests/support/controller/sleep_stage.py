@@ -101,7 +101,7 @@ class Sleeper:
         """Start a new operator. Only the test's passes reconcile, because the others would use the real clock."""
         self.stage.start()
         self.stage.loop._observer.sleep._gate_client = self.gates
-        self.stage.loop._hurry = lambda _uid: None
+        self.stage.loop._start_urgent = lambda _uid: None
 
     def set_idle(self, seconds):
         self.gates.idle = self.stage.agents.values[SignalName.IDLE_TIME] = seconds

@@ -11,7 +11,7 @@ from unittest.mock import AsyncMock, Mock
 import agentscaler
 from agentscaler.controller.decide import decisions
 from agentscaler.controller.loop import Loop
-from agentscaler.controller.observe.observer import Reading
+from agentscaler.controller.observe.batch import Reading
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.kube.client.api import Listing
 from agentscaler.kube.client.errors import Unavailable

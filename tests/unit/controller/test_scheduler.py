@@ -168,16 +168,17 @@ async def test_spec_that_changes_during_the_queries_is_not_applied(
     assert [each.replicas for each in cluster.deployments.values()] == ([] if is_deleted else [2])
 
 
-async def test_object_that_is_hurried_during_the_queries_keeps_their_signals(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_object_that_is_overtaken_during_the_queries_keeps_their_signals(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster = await at_rest("a/one")
     tracked, collect, began = cluster.loop._scheduler.objects["a/one"], cluster.collect, cluster.now
     tracked.progress.sleep.observation, decision = observe(began - 60), tracked.decision
 
-    async def hurry(*given: Any) -> Any:
-        cluster.loop._scheduler.take(tracked, began + 1)
+    async def overtake(*given: Any) -> Any:
+        tracked.task = asyncio.create_task(asyncio.sleep(0))
+        await tracked.task
         return await collect(*given)
 
-    monkeypatch.setattr(cluster, "collect", hurry)
+    monkeypatch.setattr(cluster, "collect", overtake)
     cluster.loop._scheduler.target_changed("a/one")
     await cluster.tick()
     assert tracked.decision is decision
@@ -187,18 +188,18 @@ async def test_object_that_is_hurried_during_the_queries_keeps_their_signals(mon
 async def test_stream_of_events_delays_neither_a_wake_nor_another_namespace(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(urgent_limit, "BURST", 3)
     monkeypatch.setattr(urgent_limit, "PER_SECOND", 1e-6)
-    cluster, hurried = await at_rest("busy/one", "other/one"), []
+    cluster, urgent = await at_rest("busy/one", "other/one"), []
     for tracked in cluster.loop._scheduler.objects.values():
         tracked.progress.sleep.observation = observe(cluster.now)
-    monkeypatch.setattr(cluster.loop._observer, "reread", lambda tracked, _: hurried.append(tracked.record.uid))
+    monkeypatch.setattr(cluster.loop._observer, "reread", lambda tracked, _: urgent.append(tracked.record.uid))
     report = cluster.loop._observer.sleep._gate_client._changed
     for notify, uid in [(cluster.target_changed, "busy/one")] * 50 + [(cluster.target_changed, "other/one")]:
         notify(uid)
         await asyncio.sleep(0)
-    assert hurried == ["busy/one"] * 3 + ["other/one"]
+    assert urgent == ["busy/one"] * 3 + ["other/one"]
     report("busy/one")
     await asyncio.sleep(0)
-    assert hurried[4:] == ["busy/one"]
+    assert urgent[4:] == ["busy/one"]
     stop = asyncio.Event()
     stop.set()
     await asyncio.wait_for(cluster.loop.run(stop), 30)  # A shutdown does not wait for the limit.

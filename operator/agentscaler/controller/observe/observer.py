@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from functools import partial
 
 from agentscaler.controller.observe import blockers
+from agentscaler.controller.observe.batch import Batch, Reading
 from agentscaler.controller.observe.gate_checks import GateHistory, with_gate_problems
 from agentscaler.controller.observe.pod_memory import with_pod_memory
 from agentscaler.controller.observe.pod_names import PodNames
@@ -25,29 +27,11 @@ from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.read.workload import RemovalOrder, Workload
 from agentscaler.signals.collector import Collector, Late, PendingDepartures
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
-from agentscaler.signals.history import History, OnRead
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.status.facts import Inputs, Inspection, Outcome
 from agentscaler.telemetry.metrics import Telemetry
 
 _NO_STATE = ControllerState()
-
-
-@dataclass(frozen=True, slots=True)
-class Reading:
-    """What one pass read about one object."""
-
-    live: LiveState
-    observation: Observation
-
-
-@dataclass(frozen=True, slots=True)
-class LateRead:
-    """Objects of a pass that still wait for queries of their own."""
-
-    items: Sequence[WorkItem]
-    lives: Mapping[str, LiveState]
-    signals: Late
 
 
 class Observer:
@@ -73,16 +57,15 @@ class Observer:
         self._counted = (0, 0)
         """The queries and the failures that telemetry has received."""
 
-    async def read(
-        self, items: Sequence[WorkItem], now: float, patience_seconds: float
-    ) -> tuple[dict[str, Reading], list[LateRead]]:
-        """Read the cluster and Prometheus concurrently. Return readings by uid, and the items that wait for queries.
+    async def read(self, items: Sequence[WorkItem], now: float, patience_seconds: float) -> list[Batch]:
+        """Read the cluster and Prometheus concurrently. All batches but the first still wait for their own queries.
 
         An item whose reads of the cluster outlast `patience_seconds` gets no reading in this pass. Nor does one
         whose queries the collector has postponed.
         """
         if not items:
-            return {}, []
+            return []
+        left = {item.uid: item for item in items}
         listing = asyncio.ensure_future(
             self._targets.list(
                 [item.tracked.record for item in items],
@@ -100,16 +83,20 @@ class Observer:
         collecting = self._collect(items, now, departures, late.append)
         lives, observations, _ = await asyncio.gather(listing, collecting, departures)
         self._complete_requests([item for item in items if item.uid in lives], lives, now)
-        left = {item.uid: item for item in items}
-        reads = [LateRead([left.pop(request.uid) for request in each.requests], lives, each) for each in late]
-        postponed = {uid for uid, item in left.items() if item.tracked.request is not None} - observations.keys()
-        complete = (uid for uid in left if uid in lives and uid not in postponed)
-        return {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in complete}, reads
 
-    async def read_late(self, late: LateRead, now: float) -> dict[str, Reading]:
-        """Wait for the queries of late objects, and return their readings by uid."""
-        observations = await self._framework_check.annotate(late.signals.requests, await late.signals.observations, now)
-        return {uid: Reading(late.lives[uid], seen) for uid, seen in observations.items() if uid in late.lives}
+        async def shared() -> dict[str, Reading]:
+            postponed = {uid for uid, item in left.items() if item.tracked.request is not None} - observations.keys()
+            complete = (uid for uid in left if uid in lives and uid not in postponed)
+            return {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in complete}
+
+        async def own(queries: Late) -> dict[str, Reading]:
+            seen = await self._framework_check.annotate(queries.requests, await queries.observations, now)
+            return {uid: Reading(lives[uid], each) for uid, each in seen.items() if uid in lives}
+
+        slow = [
+            Batch([left.pop(x.uid) for x in each.requests], now, partial(own, each), self._collector) for each in late
+        ]
+        return [Batch(list(left.values()), now, shared, self._collector), *slow]
 
     def reread(self, tracked: TrackedObject, now: float) -> Reading | None:
         """Return the current live state with the previous observation, or None unless the object has a standby."""
@@ -120,16 +107,6 @@ class Observer:
         """Keep the signals of a skipped pass for `reread`. A standby's events can make an object skip every pass."""
         if tracked.progress.sleep.observation is not None:
             tracked.progress.sleep.observation = reading.observation
-
-    def needs_history(self, tracked: TrackedObject, reading: Reading) -> bool:
-        """Return whether the controller state of an object must be restored from past observations."""
-        # An object without a status is new. No state is restored while the live state is unknown, which can last.
-        return tracked.state is None and bool(tracked.record.status and tracked.request and reading.live.known)
-
-    async def history(self, items: Sequence[WorkItem], now: float, on_read: OnRead) -> History:
-        """Read past observations, by uid. `on_read` receives those of some objects as soon as they are complete."""
-        requests = [item.tracked.request for item in items if item.tracked.request is not None]
-        return await self._collector.history(requests, now, on_read=on_read)
 
     def inputs(self, item: WorkItem, reading: Reading, now: float) -> Inputs | None:
         """Return the inputs of the later stages, or None if the live state predates the operator's last write."""
