@@ -22,7 +22,8 @@ def main() -> None:
     parser.add_argument("--json", type=Path, help="write the result rows to this file")
     parser.add_argument("--rest-seconds", type=float, default=300.0, help="duration of the rest phase")
     parser.add_argument("--scrape-seconds", type=int, default=15, help="scrape interval of the agents")
-    parser.add_argument("--rules", action="store_true", help="load the chart's recording rules into Prometheus")
+    parser.add_argument("--rules", action="store_true", help="rest again with the chart's recording rules")
+    parser.add_argument("--shards", action="store_true", help="continue with two shards, and kill one operator")
     parser.add_argument("--log", type=Path, help="write the operator's log to this file")
     parser.add_argument("--unused", type=Unused, choices=Unused, help="give the services a gate and no load")
     parser.add_argument("--baseline", action="append", default=[], help="also run the operator of this commit")
@@ -38,14 +39,16 @@ def main() -> None:
         Stage(
             arguments.objects,
             arguments.scrape_seconds,
-            rules=arguments.rules,
             log=None if baseline else arguments.log,
             unused=arguments.unused,
             baseline=baseline,
         )
         for baseline in ("", *arguments.baseline)
     ]
-    with closing(measure(stages, arguments.rest_seconds, progress, arguments.cpu_limit)) as measured:
+    measured = measure(
+        stages, arguments.rest_seconds, progress, arguments.cpu_limit, rules=arguments.rules, shards=arguments.shards
+    )
+    with closing(measured):
         for row in measured:
             rows.append(row)
             progress(f"{row.phase}: done")

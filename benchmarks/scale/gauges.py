@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
-from benchmarks.scale.stage import Stage
+from benchmarks.scale.stage import Operator, Stage
 from harness.process import Process
 
 WRITES = {"create", "patch", "update", "delete"}
@@ -56,11 +56,11 @@ class Reading:
     """By `resource` or `resource/subresource`."""
 
 
-def read(stage: Stage) -> Reading:
+def read(stage: Stage, operator: Operator) -> Reading:
     """Read the operator's own metrics."""
     values: defaultdict[str, float] = defaultdict(float)
     writes: Counter[str] = Counter()
-    for family in text_string_to_metric_families(stage.operator_metrics()):
+    for family in text_string_to_metric_families(stage.get(operator, "/metrics").text):
         for sample in family.samples:
             if sample.name == "agentscaler_kube_requests_total" and sample.labels["verb"] in WRITES:
                 writes[sample.labels["resource"].partition(".")[0]] += int(sample.value)

@@ -1,4 +1,4 @@
-"""The three phases of a measurement: create all objects, observe them at rest, and raise the load of some."""
+"""The phases of a measurement: create all objects, observe them at rest, and raise the load of some."""
 
 from __future__ import annotations
 
@@ -7,10 +7,12 @@ import statistics
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import ExitStack
+from dataclasses import replace
 from math import inf
 
 from benchmarks.scale.cpu_limit import limited
 from benchmarks.scale.gauges import read
+from benchmarks.scale.shards import measure_shards
 from benchmarks.scale.stage import REACTING, Stage
 from benchmarks.scale.window import Row, Window
 
@@ -18,6 +20,8 @@ READY_SECONDS = 900.0
 QUIET_SECONDS = 45.0
 """After three intervals without a write, the creation phase counts as over."""
 MOST_SETTLE_SECONDS = 300.0
+RULES_SECONDS = 90.0
+"""The operator detects recording rules within a minute of their first evaluation."""
 FACTOR = 5
 REACTION_SECONDS = 120.0
 SPACING_SECONDS = (3.0, 8.0)
@@ -27,7 +31,13 @@ Log = Callable[[str], None]
 
 
 def measure(
-    stages: Sequence[Stage], rest_seconds: float, progress: Log, cpu_cores: float | None = None
+    stages: Sequence[Stage],
+    rest_seconds: float,
+    progress: Log,
+    cpu_cores: float | None = None,
+    *,
+    rules: bool = False,
+    shards: bool = False,
 ) -> Generator[Row, None, None]:
     """Measure the phases one after the other. A phase that does not finish in time still yields its row.
 
@@ -36,6 +46,8 @@ def measure(
         rest_seconds: The duration of the idle phase.
         progress: Receives progress messages, and findings that do not fit into a row.
         cpu_cores: The CPU limit of each operator, from the idle phase on.
+        rules: Whether the first stage rests again with recording rules.
+        shards: Whether it then continues with two shards.
     """
     with ExitStack() as running:
         for stage in stages:
@@ -44,16 +56,22 @@ def measure(
             _settle(stage, progress)
         if cpu_cores:
             for stage in stages:
-                running.enter_context(limited(stage.operator, cpu_cores))
+                running.enter_context(limited(stage.operator.process, cpu_cores))
         yield from _rest(stages, rest_seconds, progress)
         yield from (_react(stage, progress) for stage in stages if stage.unused is None)
+        if rules:
+            stages[0].load_rules()
+            _wait(stages[0], lambda: False, RULES_SECONDS)
+            yield from (replace(row, phase="rules") for row in _rest(stages[:1], rest_seconds, progress))
+        if shards:
+            yield from measure_shards(stages[0], rest_seconds)
 
 
 def _wait(stage: Stage, condition: Callable[[], bool], seconds: float) -> bool:
     """Wait for a condition and return whether it came true. Raise an error if the operator has exited."""
     deadline = time.monotonic() + seconds
     while not condition():
-        stage.operator.check()
+        stage.operator.process.check()
         if (left := deadline - time.monotonic()) <= 0:
             return False
         time.sleep(min(left, 0.25))
@@ -77,19 +95,19 @@ def _create(stage: Stage, progress: Log) -> Row:
 def _settle(stage: Stage, progress: Log) -> None:
     """Wait until the writes that follow the creation have stopped."""
     began = written_at = time.monotonic()
-    first = last = read(stage).writes
+    first = last = read(stage, stage.operator).writes
     while time.monotonic() - written_at < QUIET_SECONDS:
         if time.monotonic() - began > MOST_SETTLE_SECONDS:
             progress(f"writes did not stop within {MOST_SETTLE_SECONDS:g} s: {dict(last - first)}")
             return
         _wait(stage, lambda: False, 5)
-        if (writes := read(stage).writes) != last:
+        if (writes := read(stage, stage.operator).writes) != last:
             last, written_at = writes, time.monotonic()
     progress(f"writes stopped after another {written_at - began:.0f} s: {dict(last - first)}")
 
 
 def _rest(stages: Sequence[Stage], rest_seconds: float, progress: Log) -> Iterator[Row]:
-    progress(f"{rest_seconds:g} s at rest; operator process IDs: {[stage.operator.pid for stage in stages]}")
+    progress(f"{rest_seconds:g} s at rest; operator process IDs: {[stage.operator.process.pid for stage in stages]}")
     with ExitStack() as observing:
         windows = [observing.enter_context(Window(stage)) for stage in stages]
         _wait(stages[0], lambda: False, rest_seconds)

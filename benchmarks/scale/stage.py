@@ -106,6 +106,14 @@ def agents(count: int, unused: Unused | None = None) -> list[Agent]:
     return made
 
 
+@dataclass(frozen=True, slots=True)
+class Operator:
+    """One operator process, and the URL of its own port."""
+
+    process: Process
+    url: str
+
+
 class Stage:
     """A context manager that runs all components, without any objects yet.
 
@@ -114,8 +122,7 @@ class Stage:
         agents: The objects.
         cluster: The control plane.
         prometheus: Scrapes the exporter.
-        operator: The process that is measured.
-        operator_url: Its own port.
+        operator: The first operator.
     """
 
     def __init__(
@@ -123,7 +130,6 @@ class Stage:
         objects: int,
         scrape_seconds: int,
         *,
-        rules: bool,
         log: Path | None,
         unused: Unused | None = None,
         baseline: str = "",
@@ -140,16 +146,14 @@ class Stage:
         self._exporter_url = f"http://127.0.0.1:{ports[0]}"
         self.prometheus = Prometheus(
             scrape_interval_seconds=scrape_seconds,
-            rules=RULES.read_text() if rules else None,
+            rules="groups: []",
             static_targets=[(f"127.0.0.1:{port}", {}) for port in ports],
         )
         for process in (*self.cluster.processes, self.prometheus.process):
             process.env |= GO_ENVIRONMENT
         self._http = requests.Session()
         self._http.trust_env = False
-        port = free_port()
-        self.operator_url = f"http://127.0.0.1:{port}"
-        self._ports, self._port = ports, port
+        self._ports = ports
 
     def __enter__(self) -> Self:
         with ExitStack() as stack:
@@ -162,7 +166,8 @@ class Stage:
                 checked(self.cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}}))
             self._start_exporter(directory, stack)
             stack.enter_context(self.prometheus)
-            self._start_operator(source, directory, stack)
+            self._source, self._directory, self._stack = source, directory, stack
+            self.operator = self.start_operator()
             path = f"{AGENT_DEPLOYMENTS}/agentdeployments"
             self._ready = stack.enter_context(Watch(self.cluster, path, self._is_ready))
             self._stack = stack.pop_all()
@@ -196,11 +201,35 @@ class Stage:
         """Watch which Deployments request more than one replica."""
         return Watch(self.cluster, f"{APPS}/deployments", lambda body: bool(body["spec"]["replicas"] > 1))
 
-    def operator_metrics(self) -> str:
-        """Read the operator's own metrics."""
-        response = self._http.get(f"{self.operator_url}/metrics", timeout=60)
-        response.raise_for_status()
-        return response.text
+    def load_rules(self) -> None:
+        """Load the chart's recording rules into Prometheus."""
+        (self.prometheus.directory / "rules.yml").write_text(RULES.read_text())
+        self.prometheus.reload()
+
+    def get(self, operator: Operator, path: str) -> requests.Response:
+        """Send a request to an operator's own port."""
+        return self._http.get(f"{operator.url}{path}", timeout=60)
+
+    def start_operator(self, shards: int = 1) -> Operator:
+        """Start an operator, and wait until it is ready."""
+        server, port = {"url": self.prometheus.url, "scrapeIntervalSeconds": self._scrape_seconds}, free_port()
+        sharing = {"shards": shards, "leaderElection": True, "leaseNamespace": "default"} if shards > 1 else {}
+        config = self._directory / f"operator-{port}.yaml"
+        config.write_text(yaml.safe_dump({"prometheus": {"default": server}, "tickSeconds": TICK_SECONDS, **sharing}))
+        argv = [sys.executable, "-m", "agentscaler", "run", "--config", str(config)]
+        process = Process(
+            [*argv, "--kubeconfig", str(self.cluster.kubeconfig), "--port", str(port)],
+            self._log or config.with_suffix(".log"),
+            env={
+                "PYTHONPATH": f"{self._source}/operator:{self._source}/clients/python/src",
+                "AGENTSCALER_HEALTH_ADDRESS": "127.0.0.1",
+            },
+        )
+        process.start()
+        self._stack.callback(process.stop)
+        operator = Operator(process, f"http://127.0.0.1:{port}")
+        wait_until(lambda: self._answers(process, f"{operator.url}/readyz"), START_SECONDS, "the operator")
+        return operator
 
     def _is_ready(self, body: dict[str, Any]) -> bool:
         conditions = body.get("status", {}).get("conditions", ())
@@ -226,24 +255,6 @@ class Stage:
         stack.callback(exporter.stop)
         self.exporter = exporter
         wait_until(lambda: self._answers(exporter, f"{self._exporter_url}/metrics"), START_SECONDS, "the exporter")
-
-    def _start_operator(self, source: Path, directory: Path, stack: ExitStack) -> None:
-        server = {"url": self.prometheus.url, "scrapeIntervalSeconds": self._scrape_seconds}
-        config = directory / "operator.yaml"
-        config.write_text(yaml.safe_dump({"prometheus": {"default": server}, "tickSeconds": TICK_SECONDS}))
-        argv = [sys.executable, "-m", "agentscaler", "run", "--config", str(config)]
-        self.operator = Process(
-            [*argv, "--kubeconfig", str(self.cluster.kubeconfig), "--port", str(self._port)],
-            self._log or directory / "operator.log",
-            env={
-                "PYTHONPATH": f"{source}/operator:{source}/clients/python/src",
-                "AGENTSCALER_HEALTH_ADDRESS": "127.0.0.1",
-            },
-        )
-        self.operator.start()
-        stack.callback(self.operator.stop)
-        ready = f"{self.operator_url}/readyz"
-        wait_until(lambda: self._answers(self.operator, ready), START_SECONDS, "the operator")
 
     def _answers(self, process: Process, url: str) -> bool:
         process.check()

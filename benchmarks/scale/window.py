@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from benchmarks.scale.gauges import cpu_seconds, machine_seconds, read, rss_bytes, seen_requests
-from benchmarks.scale.stage import Stage
+from benchmarks.scale.stage import Operator, Stage
 
 SAMPLE_SECONDS = 0.5
 MEBIBYTE = 2**20
@@ -49,6 +49,7 @@ class Row:
     all_ready_seconds: float | None = None
     reaction_median_seconds: float | None = None
     reaction_max_seconds: float | None = None
+    longest_gap_seconds: float | None = None
 
 
 class Window:
@@ -56,12 +57,14 @@ class Window:
 
     Args:
         stage: The running components.
+        operator: The one to observe, if there are several.
 
     Attributes:
         lists: The LIST requests by resource, after the window has ended.
     """
 
-    def __init__(self, stage: Stage) -> None:
+    def __init__(self, stage: Stage, operator: Operator | None = None) -> None:
+        self._operator = operator or stage.operator
         self._stage = stage
         self._rss_bytes = 0
         self._stop = threading.Event()
@@ -69,7 +72,7 @@ class Window:
 
     def __enter__(self) -> Self:
         self._seen_before = seen_requests(self._stage)
-        self._first = read(self._stage)
+        self._first = read(self._stage, self._operator)
         self._began, self._cpu_before = time.time(), self._cpu_seconds()
         self._thread.start()
         return self
@@ -77,7 +80,7 @@ class Window:
     def __exit__(self, *_: object) -> None:
         self._stop.set()
         self._thread.join()
-        self._last = read(self._stage)
+        self._last = read(self._stage, self._operator)
         self._seconds = time.time() - self._began
         self._cpu = {name: seconds - self._cpu_before[name] for name, seconds in self._cpu_seconds().items()}
         self._reported = self._last.writes - self._first.writes
@@ -139,7 +142,7 @@ class Window:
         stage, apiserver = self._stage, self._stage.cluster.apiserver
         others = [stage.exporter, *(each for each in stage.cluster.processes if each is not apiserver)]
         return {
-            "operator": cpu_seconds(stage.operator),
+            "operator": cpu_seconds(self._operator.process),
             "apiserver": cpu_seconds(apiserver),
             "prometheus": cpu_seconds(stage.prometheus.process),
             "other": sum(map(cpu_seconds, others)),
@@ -148,4 +151,4 @@ class Window:
 
     def _sample(self) -> None:
         while not self._stop.wait(SAMPLE_SECONDS):
-            self._rss_bytes = max(self._rss_bytes, rss_bytes(self._stage.operator))
+            self._rss_bytes = max(self._rss_bytes, rss_bytes(self._operator.process))
