@@ -49,20 +49,25 @@ DEFAULT = Pace(10.0, 120, 2, {})
 
 
 class Service:
-    """One service under a steady load."""
+    """One service under load."""
 
     def __init__(self, cluster: KindCluster, namespace: str, name: str, pace: Pace, stack: ExitStack) -> None:
         self.cluster, self.namespace, self.name, self.pace, self._stack = cluster, namespace, name, pace, stack
         self.reasons: set[str] = set()
         self.replicas, self.missed = 0, ""
 
-    def start(self, pods: int, runs: float, objectives: dict[str, Any], **variables: float) -> None:
+    def start(
+        self, pods: int, runs: float, objectives: dict[str, Any], *, is_held: bool = False, **variables: float
+    ) -> None:
         """Start at least `pods` pods, and a load that needs `runs` concurrent runs. Both grow with the pace's size."""
         pods *= self.pace.pods
         variables = {"RUN_SECONDS": self.pace.run_seconds} | variables
         example = (ROOT / "examples/fastapi-instrumentator.yaml").read_text()
         agd, service = yaml.safe_load_all(example.replace("name: support", f"name: {self.name}"))
-        own = {"objectives": objectives, "tuning": {"replicas": {"min": pods, "max": 10 * self.pace.pods}}}
+        own = {
+            "objectives": objectives,
+            "tuning": {"replicas": {"min": pods, "max": pods if is_held else 10 * self.pace.pods}},
+        }
         agd["spec"] = operator.merged(operator.merged(agd["spec"], self.pace.spec), own)
         (container,) = agd["spec"]["template"]["spec"]["containers"]
         container["env"] = [{"name": name, "value": str(value)} for name, value in variables.items()]
@@ -84,6 +89,9 @@ class Service:
     @property
     def age_seconds(self) -> float:
         return time.monotonic() - self._began
+
+    def set_rate(self, per_second: float) -> None:
+        self._load.set_rate(per_second * self.pace.pods)
 
     def patch(self, spec: dict[str, Any]) -> None:
         patch = f"--patch={json.dumps({'spec': spec})}"
@@ -146,9 +154,18 @@ def failing(service: Service) -> None:
 
 
 def hungry(service: Service) -> None:
-    """Four runs fit below the memory target, and a pod has 5.5 on average."""
+    """About 16 runs fit below the memory target, and a pod has 22 on average.
+
+    The load is light at first, because only a load that varies tells the memory of runs from a heap. The replicas are
+    held until the miss is reported. Otherwise the operator can add pods in time to prevent it.
+    """
     seconds = max(service.pace.run_seconds, 4.0)  # More frequent allocations would cost much CPU time.
-    service.start(1, 5.5, {"memory": {"targetPercent": MEMORY_PERCENT}}, RUN_BYTES=16 * 2**20, RUN_SECONDS=seconds)
+    objectives = {"memory": {"targetPercent": MEMORY_PERCENT}}
+    service.start(1, 5.5, objectives, is_held=True, RUN_BYTES=4 * 2**20, RUN_SECONDS=seconds)
+    service.wait("a light load", lambda: service.age_seconds > 150)
+    service.set_rate(22.0 / seconds)
+    service.wait("a miss with too few pods", lambda: "memory" in service.missed)
+    service.patch({"tuning": {"replicas": {"max": 10 * service.pace.pods}}})
     pods = f'namespace="{service.namespace}",pod=~"{service.name}-.*",container="agent"'
     fullest = f"max(container_memory_working_set_bytes{{{pods}}})"
     query = f"quantile_over_time(0.8, {fullest}[{service.pace.window_seconds}s:5s])"
