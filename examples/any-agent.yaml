@@ -3,6 +3,12 @@ apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata: {name: assistant}
 spec:
+  objectives:
+    latency: {quantile: "0.95", targetMilliseconds: 120000}
+    errorRate: {targetPercent: 1}
+    memory: {targetPercent: 80}
+  tuning:
+    replicas: {min: 1, max: 10}
   gate:                                     # sidecar proxy that limits, queues and measures requests
     shareQueue: true                        # idle pods take queued requests; omit it if you use session affinity
   template:                                 # a pod template; the operator creates the Deployment

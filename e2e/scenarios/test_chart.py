@@ -33,9 +33,9 @@ SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "ma
 
 
 def commands() -> list[str]:
-    """Return the README's commands that install the chart and create the first object."""
-    install, first = (each for each in blocks("README.md", "console") if each.startswith(("$ helm", "$ kubectl")))
-    text = (install + first).replace("\\\n", "")
+    """Return the README's commands that install the chart, create the first object and edit it."""
+    install, first, edit = (each for each in blocks("README.md", "console") if each.startswith(("$ helm", "$ kubectl")))
+    text = (install + first + edit).replace("\\\n", "")
     for placeholder, here in PLACEHOLDERS.items():
         assert placeholder in text
         text = text.replace(placeholder, here)
@@ -58,6 +58,7 @@ def test_readme_commands_install_the_chart_and_make_the_first_object_ready(bare:
         assert re.search(r"Phase:\s+Succeeded", output)
         assert len(operator.operator_pods(bare)) == 1
         wait_ready(bare, "default", FIRST, 1)
+        assert bare.agent_deployment("default", FIRST)["spec"]["tuning"]["replicas"] == {"min": 1, "max": 20}
 
         # Uninstalling removes the operator, but not the workloads.
         before = bare.deployment("default", FIRST)["spec"], pods_in(bare, "default")

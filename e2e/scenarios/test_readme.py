@@ -28,7 +28,7 @@ def test_readme_manifest_becomes_ready_unchanged(installed: KindCluster, namespa
 
 def test_kubectl_get_prints_what_the_readme_shows(installed: KindCluster, namespace: str) -> None:
     installed.kubectl("apply", f"--namespace={namespace}", "--filename=-", input=blocks("README.md", "yaml")[0])
-    expected = blocks("README.md", "text")[0].split()[:-1]  # all but the age
+    expected = blocks("README.md", "text")[-1].split()[:-1]  # all but the age
 
     def matches() -> bool:
         printed = installed.kubectl("get", f"--namespace={namespace}", "agd").stdout
