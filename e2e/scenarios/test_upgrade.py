@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from harness.kind.cluster import KindCluster
 
-RELEASED = "384620d8"
+RELEASED = "349383e4"
 NAME = "assistant"
 
 
