@@ -217,6 +217,8 @@ def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_wo
         later.append(service.figures(1900).failed_percent)
     assert median(overall) < 10, "a quarter of the runs fail without those pods"
     assert median(later) == 0
+    assert max(overall) < 22
+    assert max(later) < 12
 
 
 @every_seed
