@@ -154,16 +154,16 @@ def failing(service: Service) -> None:
 
 
 def hungry(service: Service) -> None:
-    """About 16 runs fit below the memory target, and a pod has 22 on average.
+    """Seven runs fit below the memory target, and a pod has nine on average. Concurrency alone would need two pods.
 
     The load is light at first, because only a load that varies tells the memory of runs from a heap. The replicas are
     held until the miss is reported. Otherwise the operator can add pods in time to prevent it.
     """
     seconds = max(service.pace.run_seconds, 4.0)  # More frequent allocations would cost much CPU time.
     objectives = {"memory": {"targetPercent": MEMORY_PERCENT}}
-    service.start(1, 5.5, objectives, is_held=True, RUN_BYTES=4 * 2**20, RUN_SECONDS=seconds)
+    service.start(1, 2.0, objectives, is_held=True, RUN_BYTES=10 * 2**20, RUN_SECONDS=seconds)
     service.wait("a light load", lambda: service.age_seconds > 150)
-    service.set_rate(22.0 / seconds)
+    service.set_rate(9.0 / seconds)
     service.wait("a miss with too few pods", lambda: "memory" in service.missed)
     service.patch({"tuning": {"replicas": {"max": 10 * service.pace.pods}}})
     pods = f'namespace="{service.namespace}",pod=~"{service.name}-.*",container="agent"'
