@@ -157,14 +157,15 @@ def hungry(service: Service) -> None:
     """Seven runs fit below the memory target, and a pod has nine on average. Concurrency alone would need two pods.
 
     The load is light at first, because only a load that varies tells the memory of runs from a heap. The replicas are
-    held until the miss is reported. Otherwise the operator can add pods in time to prevent it.
+    then held for three minutes. Otherwise the operator can add pods in time to prevent the miss, and after so few
+    scrapes its estimate of a run can be twice too high.
     """
     seconds = max(service.pace.run_seconds, 4.0)  # More frequent allocations would cost much CPU time.
     objectives = {"memory": {"targetPercent": MEMORY_PERCENT}}
     service.start(1, 2.0, objectives, is_held=True, RUN_BYTES=10 * 2**20, RUN_SECONDS=seconds)
     service.wait("a light load", lambda: service.age_seconds > 150)
     service.set_rate(9.0 / seconds)
-    service.wait("a miss with too few pods", lambda: "memory" in service.missed)
+    service.wait("a miss with too few pods", lambda: service.age_seconds > 330 and "memory" in service.missed)
     service.patch({"tuning": {"replicas": {"max": 10 * service.pace.pods}}})
     pods = f'namespace="{service.namespace}",pod=~"{service.name}-.*",container="agent"'
     fullest = f"max(container_memory_working_set_bytes{{{pods}}})"
