@@ -37,6 +37,7 @@ from tests.support.gate.stage import (  # noqa: F401
     ROOT,
     Gate,
     Server,
+    always_runs,
     gate,
     http_client,
     metric,
@@ -201,8 +202,9 @@ async def test_an_upload_streams_through(gate: Gate, http_client: ClientSession)
     assert megabytes(gate) - before < 20
 
 
-@pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
+@pytest.mark.parametrize("gate", [("--workers=1", *always_runs("waits"))], indirect=True, ids=["one_worker"])
 async def test_queued_uploads_use_little_memory(gate: Gate, server: Server, http_client: ClientSession) -> None:
+    """The path is listed, because on a busy machine the first upload can seem slow, and would give up its worker."""
     before = megabytes(gate)
     runs = [
         asyncio.create_task(http_client.post(f"{gate.url}/waits", data=BytesIO(bytes(4 * PIECE)))) for _ in range(50)

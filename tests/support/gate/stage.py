@@ -183,6 +183,7 @@ async def http_client(gate: Gate, server: Server) -> AsyncIterator[ClientSession
     async with ClientSession(connector=TCPConnector(limit=0), auto_decompress=False) as session:
         await until(session, f"{gate.admin_url}/readyz", 200)
         yield session
+        server.go_on.set()  # After a failure, an unread upload would keep the session from closing.
 
 
 async def until(session: ClientSession, url: str, status: int) -> str:
