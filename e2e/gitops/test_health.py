@@ -18,8 +18,8 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.process import REQUEST_SECONDS
-from tests.support.app.service import NAMESPACE, Json, Service, reference, template
-from tests.support.app.stage import Stage
+from tests.support.process.service import NAMESPACE, Json, Service, reference, template
+from tests.support.process.stage import Stage
 
 PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "gitops.md"
 HEALTHY, WAITING, FAILED = ("Healthy", "Current"), ("Progressing", "InProgress"), ("Degraded", "Failed")

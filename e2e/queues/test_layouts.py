@@ -23,7 +23,7 @@ from harness import environments, tools
 from harness.cluster import ROOT, ControlPlane
 from harness.process import Process, free_port, wait_until
 from harness.prometheus import Prometheus
-from tests.support.app.process import agent, running
+from tests.support.process.process import agent, running
 
 HERE = Path(__file__).parent
 WAIT_SECONDS, BUSY_SECONDS = 240.0, 25.0

@@ -17,10 +17,10 @@ from agentscaler.api import crd
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
-from tests.support.app.process import running
 from tests.support.chart.helm import CHART, LATEST_UNLESS_FULL, RELEASE, VERSIONS, Helm, HelmError, of
 from tests.support.chart.world import CRD, agent, config, knows_paused, made_in, older, restarts
 from tests.support.docs_examples import EXAMPLES
+from tests.support.process.process import running
 
 pytestmark = pytest.mark.xdist_group("bare")
 

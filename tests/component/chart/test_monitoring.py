@@ -31,10 +31,10 @@ from harness.load import Load
 from harness.process import REQUEST_SECONDS, Process, free_port, wait_until
 from harness.prometheus import Prometheus
 from tests.support import ROOT
-from tests.support.app.process import as_rbac, until_applied
-from tests.support.app.service import template
 from tests.support.chart.helm import CHART, RELEASE, Helm, Json, of
 from tests.support.forked import ForkedProcess
+from tests.support.process.process import as_rbac, until_applied
+from tests.support.process.service import template
 
 RULES = CHART / "files" / "rules.yaml"
 CASES = Path(__file__).with_name("alerts.yaml")

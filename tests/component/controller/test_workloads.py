@@ -15,10 +15,10 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS, 
 from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.kube.workloads import discovery
 from agentscaler.stored.decision_records import from_json
-from tests.support.app.process import allow
 from tests.support.chart.helm import Helm
 from tests.support.controller.stage import RATES, Stage
 from tests.support.kube.workloads import STATEFUL_SETS, Pools, built_in
+from tests.support.process.process import allow
 
 STATEFUL_SET = {"kind": "StatefulSet", "name": "web"}
 SHRINKING = {"intervalSeconds": 5, "replicas": {"max": 9, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}}

@@ -15,9 +15,9 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, LEASES
 from agentscaler.kube.client.permissions import LEASE_RULE
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.process import SLOW_SECONDS, Running, agent, allow, as_rbac, exists, running
 from tests.support.kube.api_recorder import Recorder
 from tests.support.kube.electing import LEASE_SECONDS, electing
+from tests.support.process.process import SLOW_SECONDS, Running, agent, allow, as_rbac, exists, running
 
 pytestmark = pytest.mark.xdist_group("lease")
 

@@ -19,9 +19,9 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, LEASES
 from agentscaler.kube.shards.assignment import shard_of
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.process import SLOW_SECONDS, Running, agent, running
 from tests.support.kube.api_recorder import Recorder
 from tests.support.kube.electing import electing
+from tests.support.process.process import SLOW_SECONDS, Running, agent, running
 
 pytestmark = pytest.mark.xdist_group("shards")
 

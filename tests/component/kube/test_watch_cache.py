@@ -21,11 +21,11 @@ from agentscaler.kube.watch.queries import Query
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.stream import Watcher
 from harness.cluster import ControlPlane
-from tests.support.app.process import allow
 from tests.support.kube import api_recorder
 from tests.support.kube.api_recorder import Fault, Recorder
 from tests.support.kube.watch_stage import catch_up
 from tests.support.kube.watching import Link, agent, through, until
+from tests.support.process.process import allow
 
 VALUES = WatchSpec(CONFIG_MAPS, lambda body: str(body["data"]["value"]))
 LISTS = ("list", "configmaps")

@@ -10,8 +10,8 @@ import pytest
 
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.service import NAMESPACE
-from tests.support.app.stage import BUSY, Stage, growing, staged
+from tests.support.process.service import NAMESPACE
+from tests.support.process.stage import BUSY, Stage, growing, staged
 
 pytestmark = pytest.mark.xdist_group("faults")
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import ControlPlane
-from tests.support.app.stage import Stage, staged
+from tests.support.process.stage import Stage, staged
 
 
 @pytest.fixture(scope="module")

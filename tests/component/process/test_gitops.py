@@ -9,8 +9,8 @@ import yaml
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from harness.cluster import ControlPlane
-from tests.support.app.service import NAMESPACE, Json, Service, foreign, reference, template
-from tests.support.app.stage import Stage, staged
+from tests.support.process.service import NAMESPACE, Json, Service, foreign, reference, template
+from tests.support.process.stage import Stage, staged
 
 MODES = {"client": (), "server": ("--server-side", "--field-manager=gitops")}
 TUNING = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 2}, "workers": {"min": 3, "max": 3, "initial": 3}}

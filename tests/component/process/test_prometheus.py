@@ -9,9 +9,9 @@ from itertools import cycle
 import pytest
 
 from harness.cluster import ControlPlane
-from tests.support.app.proxy import Fault
-from tests.support.app.service import Service
-from tests.support.app.stage import Stage, growing, staged
+from tests.support.process.proxy import Fault
+from tests.support.process.service import Service
+from tests.support.process.stage import Stage, growing, staged
 
 pytestmark = [
     pytest.mark.full,  # each fault has to last for more than a minute

@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 from agentscaler.cli import app
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.process import SLOW_SECONDS, running
 from tests.support.chart.world import CRD
+from tests.support.process.process import SLOW_SECONDS, running
 
 pytestmark = pytest.mark.xdist_group("bare")
 

@@ -9,8 +9,8 @@ import pytest
 
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
 from harness.cluster import ControlPlane
-from tests.support.app.service import NAMESPACE, Service, foreign, reference, template
-from tests.support.app.stage import Stage, staged
+from tests.support.process.service import NAMESPACE, Service, foreign, reference, template
+from tests.support.process.stage import Stage, staged
 
 
 @pytest.fixture(scope="module")

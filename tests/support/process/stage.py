@@ -1,4 +1,4 @@
-"""The operator as a process, with a real API server, Prometheus and agents, for the tests in component/app."""
+"""The operator as a process, with a real API server, Prometheus and agents, for the tests in component/process."""
 
 from __future__ import annotations
 
@@ -21,8 +21,9 @@ from harness.prometheus import Prometheus
 from harness.upstream import Upstream
 from harness.workspace import Workspace
 from tests.support import ROOT
-from tests.support.app.proxy import Fault, Proxy
-from tests.support.app.service import (
+from tests.support.forked import ForkedProcess
+from tests.support.process.proxy import Fault, Proxy
+from tests.support.process.service import (
     NAMESPACE,
     TIME_SCALE,
     Json,
@@ -30,7 +31,6 @@ from tests.support.app.service import (
     Watcher,
     template,
 )
-from tests.support.forked import ForkedProcess
 
 TICK_SECONDS = 1
 BUSY = 12.0

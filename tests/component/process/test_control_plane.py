@@ -7,8 +7,8 @@ import pytest
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.process import SLOW_SECONDS, agent, running
 from tests.support.kube.api_recorder import Recorder
+from tests.support.process.process import SLOW_SECONDS, agent, running
 
 pytestmark = pytest.mark.xdist_group("control-plane")
 

@@ -15,7 +15,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, PODS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.prometheus import Prometheus
-from tests.support.app.process import Running, agent, running
+from tests.support.process.process import Running, agent, running
 
 
 class Targets:

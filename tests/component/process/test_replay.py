@@ -15,8 +15,8 @@ from agentscaler.cli.common.cluster import Cluster
 from agentscaler.cli.common.operator_records import overviews
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
-from tests.support.app.service import NAMESPACE, Service
-from tests.support.app.stage import BUSY, Stage, growing, staged
+from tests.support.process.service import NAMESPACE, Service
+from tests.support.process.stage import BUSY, Stage, growing, staged
 
 NAME = "spiky"
 

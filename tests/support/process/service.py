@@ -18,7 +18,7 @@ from harness.load import Load
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 
 if TYPE_CHECKING:
-    from tests.support.app.stage import Stage
+    from tests.support.process.stage import Stage
 
 NAMESPACE = "whole"
 TIME_SCALE = 0.2

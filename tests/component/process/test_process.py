@@ -16,8 +16,8 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOY
 from agentscaler.process.operator_settings import OperatorSettings
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.process import SLOW_SECONDS, agent, allow, as_rbac, exists, running
 from tests.support.chart.helm import CHART, Helm, operator_config
+from tests.support.process.process import SLOW_SECONDS, agent, allow, as_rbac, exists, running
 
 pytestmark = pytest.mark.xdist_group("process")
 

@@ -12,7 +12,7 @@ import yaml
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from harness.process import wait_until
-from tests.support.app.process import (
+from tests.support.process.process import (
     SLOW_SECONDS,
     Running,
     agent,

@@ -17,8 +17,8 @@ from agentscaler.stored.decision_records import from_json
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.prometheus import Prometheus
-from tests.support.app.process import agent, running
 from tests.support.kube.workloads import STATEFUL_SETS, Pools, built_in
+from tests.support.process.process import agent, running
 
 LONG = "a" * 60
 """Pod names keep only 58 characters of this."""

@@ -18,8 +18,8 @@ from agentscaler.kube.watch.store import project
 from harness.administrator import is_true
 from harness.process import free_port, wait_until
 from tests.support import ROOT
-from tests.support.app.process import SLOW_SECONDS, agent, running
 from tests.support.forked import ForkedProcess
+from tests.support.process.process import SLOW_SECONDS, agent, running
 
 
 class Asleep:
