@@ -170,8 +170,9 @@ async def langgraph_control() -> None:
     runs = [(await anext(each)).data["run_id"] for each in streams]
     await all_started()  # each stream holds a worker
     assert len(await client.threads.search(status="busy")) == await client.threads.count() == len(NAMES)
-    [assistant] = await client.assistants.search()
-    assert await client.assistants.count() == len(await client.assistants.get_versions(assistant["assistant_id"])) == 1
+    [assistant] = await client.assistants.search(graph_id="jobs")
+    assert await client.assistants.count(graph_id="jobs") == 1
+    assert len(await client.assistants.get_versions(assistant["assistant_id"])) == 1
     assert (await client.threads.get_history(threads[0]))[0]["values"] == {"text": "0"}
     assert (await client.store.search_items(["notes"]))["items"] == []
     assert (await client.store.list_namespaces())["namespaces"] == []

@@ -107,20 +107,20 @@ def script(python: list[str], name: str) -> list[str]:
 
 
 def test_hayhooks_runs_are_counted_limited_streamed_and_drained(pod: Pod) -> None:
-    def chat(prompt: str) -> requests.Response:
+    def chat(prompt: str) -> Future[requests.Response]:
         body = {"model": "chat", "stream": True, "messages": [{"role": "user", "content": prompt}]}
-        return pod.send("/v1/chat/completions", body, stream=True).result()
+        return pod.send("/v1/chat/completions", body, stream=True)
 
     shutil.copytree(APPS / "hayhooks", pod.directory / "pipelines")
     pod.serve("/status", *script(pod.python("hayhooks"), "hayhooks"), "run")
     assert pod.send("/chat/run", {"prompt": REFUSED}).result().status_code == 500
     with pytest.raises(requests.exceptions.ChunkedEncodingError):
-        list(chat(REFUSED).iter_lines())
+        list(chat(REFUSED).result().iter_lines())
     pod.wait_for_metric(ERRORS, 2)
 
-    streams = [chat("hello").iter_lines(None) for _ in range(WORKERS)]
+    streams = [chat("hello").result().iter_lines(None) for _ in range(WORKERS)]
     assert all(any(FIRST.encode() in line for line in stream) for stream in streams)
-    queued = pod.send("/chat/run", {"prompt": "hello"})
+    queued = chat("hello")  # the first request of another kind could pass, because it may be quick
     pod.wait_for_metric("agent_queue_depth", 1)
     assert len(pod.model.calls) == WORKERS
     pod.drain()
