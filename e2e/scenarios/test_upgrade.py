@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
 
 RELEASED = "349383e4"
+TAG = f"commit-{RELEASED}"  # Helm would read this hash as a number
 NAME = "assistant"
 
 
@@ -53,13 +54,13 @@ def test_a_gated_service_loses_no_run_in_an_upgrade_and_a_rollback(
         wait(lambda: gate_images() == {image}, f"gates of {image}")
         wait_ready(cluster, namespace, NAME, pods)
 
-    released, values = f"{images.OPERATOR}:{RELEASED}", tmp_path / "values.yaml"
+    released, values = f"{images.OPERATOR}:{TAG}", tmp_path / "values.yaml"
     values.write_text(json.dumps(operator.values(cluster)))
     with alone(cluster), checkout(RELEASED) as tree:
         assert tree is not None, f"This clone lacks commit {RELEASED}. Run `git fetch --unshallow`."
         cluster.engine.docker("tag", images.build_operator(cluster.engine, tree), released)
         cluster.load_images(released)
-        operator.install(cluster, chart=tree / "charts/agentscaler", over={"image": {"tag": RELEASED}})
+        operator.install(cluster, chart=tree / "charts/agentscaler", over={"image": {"tag": TAG}})
         installed = json.loads(type_in(cluster, f"helm status {operator.RELEASE} -n {operator.NAMESPACE} -o json"))
         tuning = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 4}}
         service = workload.service(NAME)
