@@ -146,7 +146,7 @@ class Loop:
 
         batches = await self._observer.read(items, now, self._patience_seconds)
         tasks = [self._start_batch(each) for each in batches]
-        if tasks and tasks[0]:
+        if tasks and tasks[0]:  # The other batches wait for their own queries, which must not delay the pass.
             # Writes may wait for the rate limiter. An object that is still being written skips the next pass.
             await asyncio.wait(tasks[0], timeout=self._tick_seconds)
         self._reporter.publish_totals()

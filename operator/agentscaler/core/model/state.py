@@ -292,7 +292,7 @@ class InitialValues:
 class ControllerState:
     """The state carried from one decision to the next. It is stored in status, except for `TRANSIENT_FIELDS`.
 
-    Field names are stored too, so renaming one needs a migration step in `stored/state_versions.py`.
+    Field names are stored too, so renaming one needs its released key in `stored/state_layout.py`.
     """
 
     settings: Settings | None = None
