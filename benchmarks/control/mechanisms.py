@@ -156,7 +156,7 @@ def main() -> None:
     }
     ablations = [ablation for found in sections.values() for ablation in found]
     if not ablations:
-        parser.error("no mechanism has such a name; mechanisms.md lists them")
+        parser.error("no mechanism has such a name; ablations.py lists them")
     exercises = list(dict.fromkeys(x for ablation in ablations for x in ablation.exercises))
     needed = not arguments.mechanism or any(isinstance(x.load, suite.Load) for x in exercises)
     used = data.choose(parser, synthetic=arguments.synthetic, needed=needed)
