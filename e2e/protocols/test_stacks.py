@@ -143,7 +143,9 @@ def test_lfx_executes_one_run_at_a_time_and_a_failed_stream_counts_as_an_error(p
     assert '"event": "error"' in pod.send(f"{flow}/stream", {"input_value": REFUSED}).result().text
     pod.wait_for_metric(ERRORS, 2)
 
-    runs = [pod.send(f"{flow}/{route}", {"input_value": "hello"}) for route in ("run", "stream", "run")]
+    runs = [pod.send(f"{flow}/{route}", {"input_value": "hello"}) for route in ("run", "stream")]
+    pod.wait_for_metric("agent_inflight_requests", WORKERS)  # a stream that arrived last could pass, because it may be quick
+    runs.append(pod.send(f"{flow}/run", {"input_value": "hello"}))
     pod.wait_for_metric("agent_queue_depth", len(runs) - WORKERS)
     pod.wait(lambda: pod.model.calls, "a model call")
     pod.drain()
