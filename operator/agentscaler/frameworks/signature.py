@@ -46,7 +46,10 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     shown = ", ".join(sorted(seen)[:_MAX_NAMES])
     if others[likely]:
         return f"{head}. They export {shown}. Set spec.framework: {likely}, or {GATE}."
-    return f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}."
+    return (
+        f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}. "
+        "If you have named them, send a request: many agents export them only after their first run."
+    )
 
 
 def metric_names(metrics: Metrics, of: Iterable[str] | None = None) -> tuple[str, ...]:
