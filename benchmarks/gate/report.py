@@ -14,24 +14,29 @@ from benchmarks.gate.overhead import Row
 from benchmarks.gate.sharing import Disruption, Waits
 
 MAX_LATE_PERCENT = 1.0
-MAX_REST_MEBIBYTES = 45.0
+MAX_ADDED_MS, MAX_CPU_MS, MIN_RUNS_A_SECOND = 1.5, 1.2, 1200
+MAX_REST_MEBIBYTES, MAX_STREAMS_MEBIBYTES, MAX_START_CPU_SECONDS = 45.0, 49.0, 1.0
 MIN_BATCH_GAIN = 1.4
 
 
 def overhead(rows: Sequence[Row]) -> str:
-    """Format the cost of each path to the agent."""
+    """Format the cost of each path to the agent. The first row is the direct one."""
     return _section(
         "Overhead",
-        "One agent with free workers.\nThe target for a gate at rest is "
-        f"{MAX_REST_MEBIBYTES:.0f} MiB, and `--peers` must add no measurable latency or CPU time.",
+        "One agent with free workers. [README.md](README.md#make-bench-gate) lists the targets.",
         "Path | p50, ms | p99, ms | CPU per run, ms | Runs per second | Token delay, ms | MiB at rest "
         "| MiB with 200 streams | CPU until ready, s",
         (
             (
-                *(row.way, f"{row.p50_ms:.2f}", f"{row.p99_ms:.2f}", f"{row.cpu_ms_a_run:.2f}"),
-                *(f"{row.most_runs_a_second:,.0f}", f"{row.token_late_ms:.2f}"),
+                row.way,
+                _marked(f"{row.p50_ms:.2f}", missed=row.p50_ms - rows[0].p50_ms > MAX_ADDED_MS),
+                f"{row.p99_ms:.2f}",
+                _marked(f"{row.cpu_ms_a_run:.2f}", missed=row.cpu_ms_a_run > MAX_CPU_MS),
+                _marked(f"{row.most_runs_a_second:,.0f}", missed=row.most_runs_a_second < MIN_RUNS_A_SECOND),
+                f"{row.token_late_ms:.2f}",
                 _marked(f"{row.rest_mebibytes:.1f}", missed=row.rest_mebibytes > MAX_REST_MEBIBYTES),
-                *(f"{row.streams_mebibytes:.1f}", f"{row.start_cpu_seconds:.2f}"),
+                _marked(f"{row.streams_mebibytes:.1f}", missed=row.streams_mebibytes > MAX_STREAMS_MEBIBYTES),
+                _marked(f"{row.start_cpu_seconds:.2f}", missed=row.start_cpu_seconds > MAX_START_CPU_SECONDS),
             )
             for row in rows
         ),
