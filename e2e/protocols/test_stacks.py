@@ -144,7 +144,7 @@ def test_lfx_executes_one_run_at_a_time_and_a_failed_stream_counts_as_an_error(p
     pod.wait_for_metric(ERRORS, 2)
 
     runs = [pod.send(f"{flow}/{route}", {"input_value": "hello"}) for route in ("run", "stream")]
-    pod.wait_for_metric("agent_inflight_requests", WORKERS)  # a stream that arrived last could pass, because it may be quick
+    pod.wait_for_metric("agent_inflight_requests", WORKERS)  # a stream that came last could pass as a quick request
     runs.append(pod.send(f"{flow}/run", {"input_value": "hello"}))
     pod.wait_for_metric("agent_queue_depth", len(runs) - WORKERS)
     pod.wait(lambda: pod.model.calls, "a model call")
