@@ -64,6 +64,8 @@ class _Delay:
     measured_at: float = -inf
     due_at: float = inf
     """The time of the first scrape that was missing then."""
+    newest: float = inf
+    """The time of the newest sample that had arrived then."""
     seen: tuple[tuple[int, float], ...] = ()
     """Recent delays, each with the time when it was last seen."""
 
@@ -75,13 +77,16 @@ class _Delay:
     def overdue_seconds(self) -> float:
         return self.measured_at - self.due_at
 
-    def add(self, now: float, due_at: float, interval_seconds: int) -> None:
+    def add(self, now: float, oldest: float, newest: float, interval_seconds: int) -> None:
         seen = {seconds: at for seconds, at in self.seen if 0 <= now - at < HOLD_SECONDS}
-        # The sample that has arrived was already missing at the last measurement, or its successor is overdue too.
-        is_late = self.due_at < due_at < max(self.measured_at + interval_seconds, now) - LAG_SECONDS
+        # The last sample of a removed pod is overdue too, so only a sample that has just arrived is evidence.
+        # It was already missing at the last measurement, or its successor is overdue too.
+        late_before = max(self.measured_at, now - interval_seconds) - LAG_SECONDS
+        is_late = any(self.newest < at < late_before for at in (oldest, newest))
         if is_late and self.overdue_seconds > LAG_SECONDS:
             seen[STEP_SECONDS * ceil(self.overdue_seconds / STEP_SECONDS)] = now
-        self.measured_at, self.due_at, self.seen = now, due_at, tuple(seen.items())
+        self.measured_at, self.due_at, self.newest = now, oldest + interval_seconds, newest
+        self.seen = tuple(seen.items())
 
 
 class IngestionDelays:
@@ -120,10 +125,10 @@ class IngestionDelays:
             its, interval = found.get(request.key, {}), self._interval_of(request)
             oldest, newest = (its.get(row, inf) for row in _ROWS)
             # A pod that is far behind the others has ended without a staleness marker.
-            due_at = (oldest if newest - oldest <= 2 * interval else newest) + interval
-            if now - due_at > LAG_SECONDS or request.key in self._objects:
+            oldest = oldest if newest - oldest <= 2 * interval else newest
+            if now - (oldest + interval) > LAG_SECONDS or request.key in self._objects:
                 known = self._objects.setdefault(request.key, _Delay())
-                known.add(now, due_at, interval)
+                known.add(now, oldest, newest, interval)
                 if not known.seen and known.overdue_seconds <= LAG_SECONDS:
                     del self._objects[request.key]
 

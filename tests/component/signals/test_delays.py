@@ -26,6 +26,7 @@ PASSES: Final = (*range(0, 105, INTERVAL), 360, 375)
 START: Final = NOW - PASSES[-1]
 SERVICES: Final[dict[str, tuple[int, Callable[[float], float]]]] = {
     "prompt": (5, lambda at: at + 4),
+    "slight": (5, lambda at: at + 10),
     "late": (5, lambda at: at + 20),
     "minute": (5, lambda at: at + 60),
     "single": (1, lambda at: at + 35),
@@ -96,7 +97,7 @@ def seen() -> dict[str, Seen]:
         return asyncio.run(watch(prometheus))
 
 
-@pytest.mark.parametrize("name", ["prompt", "late", "minute", "single", "slowing", "recovering"])
+@pytest.mark.parametrize("name", ["prompt", "slight", "late", "minute", "single", "slowing", "recovering"])
 def test_every_run_counts_once(seen: dict[str, Seen], name: str) -> None:
     pods, passes = SERVICES[name][0], seen[name].passes
     cohorts = [each.cohort for each in passes if each.cohort]
