@@ -221,6 +221,16 @@ def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_wo
     assert max(later) < 12
 
 
+@pytest.mark.parametrize("before", [0, 0.3], ids=["first load", "step"])
+def test_a_load_that_has_just_begun_is_not_taken_for_slow_runs(before):
+    def load(at):
+        return 3 if at > 125 else before
+
+    for seed in range(SEED, SEED + 10):
+        service = Service(Agent(seconds=3), rate=load, pods=1, seed=seed, scrape=5).run(180)
+        assert not [each.summary for _, each in service.decisions if "longer than usual" in each.summary]
+
+
 @every_seed
 def test_runs_that_all_hang_get_no_more_pods_once_they_have_failed_to_help(seed):
     given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}

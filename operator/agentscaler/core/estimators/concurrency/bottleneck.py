@@ -153,6 +153,9 @@ def pile_up_replicas(ctx: DecisionContext) -> int:
     usual_runs = _arrivals(ctx, work) * backlog.usual_seconds
     if not 0 < PILE_UP_SLOWDOWN * usual_runs < work.running or work.load < ctx.state.work[0].load:
         return 0
+    # The arrivals are a mean over a minute, so they understate a load that began within it.
+    if min(each.running for each in ctx.state.work) <= usual_runs:
+        return 0
     # Whatever its capacity, a pod completes one run at a time. If pods complete fewer, runs hang for another reason.
     working = min(backlog.pods, backlog.goodput * backlog.usual_seconds)
     return ceil(min(POD_STEP * max(working, backlog.usual_pods), PILE_UP_PODS * work.running / trusted_runs(ctx)))
