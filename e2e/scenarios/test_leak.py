@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from typing import TYPE_CHECKING
 
@@ -18,6 +19,7 @@ LIMIT_BYTES = 512 * 2**20
 LEAK_BYTES_PER_SECOND = LIMIT_BYTES * 0.08 / 60
 """The pod would be OOMKilled after about 11 minutes. With a window of 60 s, a leak is confirmed after 6 or 7."""
 LIFETIME_SECONDS = LIMIT_BYTES / LEAK_BYTES_PER_SECOND
+REPLACED = re.compile(r"pod (\S+) leaks memory and the other pods are ready")
 
 
 @long_side_by_side
@@ -35,18 +37,20 @@ def test_leaking_pod_is_replaced_without_a_kill_or_a_failed_run(cluster: KindClu
         },
     )
     cluster.apply(workload.in_namespace(namespace, *workload.upstream(), workload.service(name), agd))
-    (first,) = wait_ready(cluster, namespace, name, 1)
-    began, path = time.monotonic(), f"/api/v1/namespaces/{namespace}/pods/{first}"
+    wait_ready(cluster, namespace, name, 1)
+    began = time.monotonic()
 
-    def is_gone() -> bool:
+    def is_replaced() -> bool:
         assert restarts(cluster, namespace, name) == 0
         assert cluster.ready_pods_of(namespace, name)
-        return cluster.request("GET", path).status_code == 404
+        # The load is random, so an ordinary scale-in can remove the first pod. Its successor leaks too.
+        records = cluster.agent_deployment(namespace, name)["status"].get("records", [])
+        pods = (pod for each in records for pod in REPLACED.findall(each["summary"]))
+        paths = (f"/api/v1/namespaces/{namespace}/pods/{pod}" for pod in pods)
+        return any(cluster.request("GET", path).status_code == 404 for path in paths)
 
     with PodLoad(cluster, namespace, name, rate_per_second=1.0, max_duration_seconds=1800, timeout_seconds=60) as load:
-        wait_until(is_gone, LIFETIME_SECONDS, "the replacement of the first pod", every_seconds=2.0)
-        print(f"the first pod was gone after {time.monotonic() - began:.0f} s")
+        wait_until(is_replaced, 2 * LIFETIME_SECONDS, "the replacement of a leaking pod", every_seconds=2.0)
+        print(f"the leaking pod was gone after {time.monotonic() - began:.0f} s")
         assert other_than_ok(load) == {}
     assert "replaces pods" in condition(cluster, namespace, name, "MemoryLeak")["message"]
-    summaries = [each["summary"] for each in cluster.agent_deployment(namespace, name)["status"]["records"]]
-    assert any(f"pod {first} leaks memory and the other pods are ready" in each for each in summaries)
