@@ -164,6 +164,12 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.CPU_CORES: Source("cores", "cpu", window=60),
     S.TARGETS: Source("pods", about="pods that have a fresh `up` series"),
     S.TARGETS_UP: Source("pods", about="those of `targets` whose scrape succeeds"),
+    S.TARGETS_TIMED_OUT: Source("pods", about="those of `targets` whose latest scrape has timed out"),
+    S.SCRAPE_WAIT: Source(
+        "seconds", about="mean of `scrape_duration_seconds` over `W`, less each pod's quickest scrape of 600 s"
+    ),
+    S.BUSIEST_POD_LOAD_60: Source("runs", window=60, about="highest rate of one pod's sum of run durations"),
+    S.BUSIEST_POD_LOAD_300: Source("runs", window=300, about="highest rate of one pod's sum of run durations"),
     S.EXTERNAL_DEMAND: Source(
         "as in the template",
         about="sum of the results of the demand template, with the object's parameters; only if "

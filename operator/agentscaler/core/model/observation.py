@@ -99,6 +99,10 @@ class SignalName(StrEnum):
     PODS_REPORTING = "podsReporting"
     TARGETS_UP = "targetsUp"
     TARGETS = "targets"
+    TARGETS_TIMED_OUT = "targetsTimedOut"
+    SCRAPE_WAIT = "scrapeWait"
+    BUSIEST_POD_LOAD_60 = "busiestPodLoad60"
+    BUSIEST_POD_LOAD_300 = "busiestPodLoad300"
 
 
 @dataclass(frozen=True, slots=True)
