@@ -100,6 +100,8 @@ class Source:
     """Text for the signal reference, in addition to the metric."""
 
 
+_BUSIEST_POD: Final = "without a gate only: highest rate of one pod's sum of run durations"
+
 CATALOGUE: Final[Mapping[S, Source]] = {
     S.QUEUE_WAIT: Source("seconds", about="quantile of `agent_queue_wait_seconds` over `W`"),
     S.LATE_RATIO: Source(
@@ -164,12 +166,16 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.CPU_CORES: Source("cores", "cpu", window=60),
     S.TARGETS: Source("pods", about="pods that have a fresh `up` series"),
     S.TARGETS_UP: Source("pods", about="those of `targets` whose scrape succeeds"),
-    S.TARGETS_TIMED_OUT: Source("pods", about="those of `targets` whose latest scrape has timed out"),
-    S.SCRAPE_WAIT: Source(
-        "seconds", about="mean of `scrape_duration_seconds` over `W`, less each pod's quickest scrape of 600 s"
+    S.TARGETS_TIMED_OUT: Source(
+        "pods", about="those of `targets` whose latest scrape has timed out; without a gate only"
     ),
-    S.BUSIEST_POD_LOAD_60: Source("runs", window=60, about="highest rate of one pod's sum of run durations"),
-    S.BUSIEST_POD_LOAD_300: Source("runs", window=300, about="highest rate of one pod's sum of run durations"),
+    S.SCRAPE_WAIT: Source(
+        "seconds",
+        about="mean of `scrape_duration_seconds` over `W`, less each pod's quickest scrape of 600 s; without a gate "
+        "only",
+    ),
+    S.BUSIEST_POD_LOAD_60: Source("runs", window=60, about=_BUSIEST_POD),
+    S.BUSIEST_POD_LOAD_300: Source("runs", window=300, about=_BUSIEST_POD),
     S.EXTERNAL_DEMAND: Source(
         "as in the template",
         about="sum of the results of the demand template, with the object's parameters; only if "
@@ -186,6 +192,9 @@ def carried_by(metric: str) -> tuple[S, ...]:
 
 
 QUEUE_SIGNALS: Final = carried_by("queue_depth")
+
+BUSIEST_POD_LOADS: Final = (S.BUSIEST_POD_LOAD_60, S.BUSIEST_POD_LOAD_300)
+"""The mean concurrency of the busiest pod, over each window."""
 
 DEMAND_SIGNALS: Final = (S.EXTERNAL_DEMAND, S.EXTERNAL_RUNNING)
 """The signals that come from demand templates, and not from the pods."""
@@ -211,5 +220,6 @@ IN_STATUS: Final = (
     S.UPSTREAM_CALL_RATE,
     S.UPSTREAM_429_RATE,
     S.TARGETS_UP,
+    S.SCRAPE_WAIT,
 )
 """The signals in `status.signals`, in order."""

@@ -29,7 +29,7 @@ from agentscaler.signals.query.fair_share import in_turns
 from agentscaler.signals.query.plan import Overrides, with_overrides
 from agentscaler.signals.query.promql import OBJECT, Dialect, as_label
 from agentscaler.signals.query.request import SignalRequest, listed_pods
-from agentscaler.signals.query.templates import UP
+from agentscaler.signals.query.scrapes import UP
 from agentscaler.signals.side_queries import SideQueries, SideQuery, Task
 
 INTERVALS_SECONDS: Final = (DEFAULT_INTERVAL_SECONDS, 30, 60, 120)

@@ -10,7 +10,7 @@ import pytest_asyncio
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.derived import SESSION_RUNS
 from harness.prometheus import Prometheus
-from tests.support.signals.expected import EXPECTED, PODS
+from tests.support.signals.expected import EXPECTED, PODS, WITHOUT_GATE
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
@@ -81,7 +81,7 @@ def test_every_signal_has_an_expected_value() -> None:
     # test_signals_external covers the external demand, which needs a template. test_signals_frameworks covers cache
     # entries, which only frameworks export.
     of_brokers = {SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING}
-    assert set(EXPECTED) == set(SignalName) - of_brokers - {SignalName.CACHE_ENTRIES}
+    assert set(EXPECTED) == set(SignalName) - of_brokers - {SignalName.CACHE_ENTRIES} - WITHOUT_GATE
 
 
 @pytest.mark.parametrize("name", EXPECTED, ids=str)

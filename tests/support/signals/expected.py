@@ -5,6 +5,13 @@ from __future__ import annotations
 from agentscaler.core.model.observation import SignalName
 
 PODS = ("researcher-5d9c7b-bcdfg", "researcher-5d9c7b-fghjk")
+WITHOUT_GATE = {
+    SignalName.TARGETS_TIMED_OUT,
+    SignalName.SCRAPE_WAIT,
+    SignalName.BUSIEST_POD_LOAD_60,
+    SignalName.BUSIEST_POD_LOAD_300,
+}
+"""The signals that only objects without a gate have. `test_full_pods.py` asserts their values."""
 EXPECTED = {
     # At 3/s in total, quantile 0.99 is in the bucket (10, 60], halfway between its shares 0.98 and 1.
     SignalName.QUEUE_WAIT: 10 + 50 * (0.99 - 0.98) / 0.02,

@@ -113,6 +113,14 @@ def test_explain_shows_what_gates_did_about_nested_runs():
     assert "Nested runs" not in explained_signals(extraRunRate=0)
 
 
+def test_explain_shows_the_wait_of_scrapes_and_what_it_means():
+    text = explained_signals(scrapeWait=4.28, targetsTimedOut=2)
+    assert "Scrape wait: 4.28s on average; the latest scrape of 2 pods timed out." in text
+    assert "waits in the same queue as a run" in text
+    assert "timed out" not in explained_signals(scrapeWait=0.004, targetsTimedOut=0)
+    assert "Scrape wait" not in explained_signals(inFlight=3)
+
+
 def test_explain_says_when_one_client_holds_most_of_the_queue():
     assert "one client per pod holds 90 of 100 queued runs" in explained_signals(queueDepth=100, topCallerQueueDepth=90)
     assert "Clients" not in explained_signals(queueDepth=100, topCallerQueueDepth=40)

@@ -23,6 +23,7 @@ from agentscaler.signals.query.promql import Dialect, quote, spellings
 from agentscaler.signals.query.request import FIELDS, Override, SignalRequest, overrides_of
 from tests.support.effort import examples
 from tests.support.signals.asked import GENERIC, SERVER, asked
+from tests.support.signals.expected import WITHOUT_GATE
 
 pytestmark = pytest.mark.varies
 
@@ -124,7 +125,7 @@ def test_container_override_falls_back_to_the_whole_pod() -> None:
 
 def test_metric_missing_from_the_preset_has_no_rows() -> None:
     empty = Metrics(**{name: None for name in Metrics.__dataclass_fields__ if name not in {"memory", "cpu"}})  # type: ignore[arg-type]  # None suits all but the two
-    made = plan(SERVER, empty, [asked(0)])
+    made = plan(SERVER, empty, [asked(0, gated=True)])
     assert {row for query in made.quick for row in query.rows} == {"targets", "targetsUp", "lost", "copies"}
     assert made.slow == ()
 
@@ -202,9 +203,18 @@ def test_every_override_of_the_resource_has_its_field() -> None:
     assert set(FIELDS.values()) <= {field.name for field in dataclasses.fields(Metrics)}
 
 
+@pytest.mark.parametrize("preset", PRESETS)
+def test_the_signals_of_objects_without_a_gate_add_no_query_and_no_row_for_others(preset: str) -> None:
+    gated = plan(SERVER, PRESETS[preset].metrics, [asked(0, gated=True)])
+    mixed = plan(SERVER, PRESETS[preset].metrics, [asked(0, gated=True), asked(1)])
+    assert len(mixed.quick) == len(gated.quick)
+    assert not WITHOUT_GATE & {row.partition(":")[0] for query in gated.quick for row in query.rows}
+
+
 def test_every_signal_is_queried() -> None:
     everything = asked(0, queue_wait_target_seconds=1.0, gated=True)
-    queries = (query for preset in PRESETS.values() for query in plan(SERVER, preset.metrics, [everything]).quick)
+    requests = [everything, asked(1)]
+    queries = (query for preset in PRESETS.values() for query in plan(SERVER, preset.metrics, requests).quick)
     rows = {row.partition(":")[0] for query in queries for row in query.rows}
     assert set(CATALOGUE) == set(SignalName)
     assert set(SignalName) - rows == {SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING}  # from templates

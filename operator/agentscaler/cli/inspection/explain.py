@@ -221,7 +221,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
         "Objectives": [objective_table(e.objectives)] if e.objectives else [],
         "Decision": _decision(e, moment),
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
-        "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_queue(e), *_provider(e)]),
+        "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_scrapes(e), *_queue(e), *_provider(e)]),
         "Learned": _labelled(_learned(e, e.state)) if e.state is not None else [],
         "Open provider calls by concurrency": calls_chart(e.state.capacity) if e.state is not None else [],
         "Run time by concurrency": curve_chart(e.state.capacity) if e.state is not None else [],
@@ -290,6 +290,20 @@ def _load(e: Explanation) -> list[tuple[str, str]]:
 
 def _fresh(e: Explanation) -> dict[str, float]:
     return {each.name: float(each.value or 0) for each in e.signals if each.health == "Fresh"}
+
+
+def _scrapes(e: Explanation) -> list[tuple[str, str]]:
+    """Describe the wait that the scrapes of a service without a gate show."""
+    fresh = _fresh(e)
+    findings: list[str] = []
+    if (wait := fresh.get(SignalName.SCRAPE_WAIT)) is not None:
+        findings.append(f"{quantity(SignalName.SCRAPE_WAIT, wait)} on average")
+    if pods := fresh.get(SignalName.TARGETS_TIMED_OUT):
+        findings.append(f"the latest scrape of {counted(round(pods), 'pod')} timed out")
+    if not findings:
+        return []
+    meaning = "A scrape on the agent's port waits in the same queue as a run, before the agent's timer starts."
+    return [("Scrape wait", f"{'; '.join(findings)}. {meaning}")]
 
 
 def _queue(e: Explanation) -> list[tuple[str, str]]:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import OF_CONTAINERS, OF_GATES
-from agentscaler.catalog.signals import CATALOGUE, QUEUE_SIGNALS, carried_by
+from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, QUEUE_SIGNALS, carried_by
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.errors import QueryError, TooManyQueries
 from agentscaler.signals.client.servers import Server
@@ -125,6 +125,8 @@ def readings_of(
     server = plan.dialect.server
     window = server.window(request.window_seconds)
     drafts = [*_quantiles(place, request, window), *_ratios(place, server, window), *_plain(place, gated=request.gated)]
+    if not request.gated:
+        drafts += _without_gate(place, window)
     shared = plan.preset.queue_depth is not None and plan.preset.queue_depth.shared
     drafts += _external(plan, request)
     result: list[Reading] = []
@@ -221,6 +223,15 @@ def _plain(place: _Place, *, gated: bool) -> list[Reading]:
         elif name in {S.TARGETS, S.TARGETS_UP}:
             result.append(Reading(name, name.value, 0, Assessment.TARGETS))
     return result
+
+
+def _without_gate(place: _Place, window: int) -> list[Reading]:
+    """Return the readings that show whether pods are full if no gate measures their queues."""
+    return [
+        Reading(S.TARGETS_TIMED_OUT, S.TARGETS_TIMED_OUT, 0, Assessment.TARGETS),
+        Reading(S.SCRAPE_WAIT, window_row(S.SCRAPE_WAIT, window), 0, Assessment.TARGETS),
+        *(place.read(name, name.value) for name in BUSIEST_POD_LOADS),
+    ]
 
 
 def _external(plan: Plan, request: SignalRequest) -> list[Reading]:

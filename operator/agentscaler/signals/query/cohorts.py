@@ -11,7 +11,7 @@ from typing import Final
 
 from agentscaler.catalog.metrics import CohortMetrics, Metric
 from agentscaler.signals.query.promql import SIGNAL, Dialect, tagged, union
-from agentscaler.signals.query.templates import UP
+from agentscaler.signals.query.scrapes import UP
 
 LEVEL: Final = "concurrency"
 """The label that holds the level."""

@@ -316,7 +316,16 @@ def _wanted(server: Server, requests: Collection[SignalRequest]) -> tuple[Wanted
                 refused |= {quantile_row(signal, value, window) for value in values - chosen}
         taken[signal] = tuple(sorted(kept))
     names = containers.names_of(server, {request.container for request in requests})
-    return Wanted(tuple(sorted(windows)), taken[S.QUEUE_WAIT], taken[S.LATENCY], taken[S.LATE_RATIO], names), refused
+    ungated_windows = {server.window(request.window_seconds) for request in requests if not request.gated}
+    wanted = Wanted(
+        tuple(sorted(windows)),
+        taken[S.QUEUE_WAIT],
+        taken[S.LATENCY],
+        taken[S.LATE_RATIO],
+        names,
+        tuple(sorted(ungated_windows)),
+    )
+    return wanted, refused
 
 
 def _windows(wanted: Wanted) -> list[int]:

@@ -6,12 +6,13 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agentscaler.catalog.metrics import Metric, MetricKind, Metrics
-from agentscaler.catalog.signals import CATALOGUE, carried_by
+from agentscaler.catalog.metrics import Metric, Metrics
+from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
 from agentscaler.core.model.observation import SignalName as S
-from agentscaler.signals.query import containers
+from agentscaler.signals.query import containers, scrapes
 from agentscaler.signals.query.item import BUCKETS, Item, along, quantile_row, window_row
 from agentscaler.signals.query.promql import Dialect
+from agentscaler.signals.query.scrapes import UP
 
 BUCKET_WINDOW_SECONDS: Final = 600
 LOST_AFTER_SECONDS: Final = 300
@@ -30,7 +31,6 @@ COPIES: Final = "copies"
 """Row that exists if one target has several `up` series: a label that the operator does not know duplicates them."""
 LATENCY_BOUND: Final = "latencyBound"
 """Row for each bucket of the latency histogram, if the run durations come from another one."""
-UP: Final = Metric("up", MetricKind.GAUGE)
 REQUEST_RATES: Final = sorted(
     ((name, CATALOGUE[name].window) for name in carried_by("requests") if CATALOGUE[name].pods == "sum"),
     key=lambda each: each[1],
@@ -50,6 +50,8 @@ class Wanted:
     """Pairs of the queue-wait objective, in seconds, and window."""
     containers: tuple[str, ...] = ()
     """Names of the agent containers. Empty: query all containers."""
+    ungated_windows: tuple[int, ...] = ()
+    """The windows of the objects without a gate. If there are none, the rows that only they need are omitted."""
 
 
 Family = Callable[[Metrics, Dialect, Wanted], list[Item]]
@@ -126,8 +128,8 @@ def oldest_run_by_pod(m: Metrics, d: Dialect) -> list[Item]:
 
 
 @along
-def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
-    """Build the rows for scrape targets (all, up, lost, duplicated) and for the age of the samples."""
+def targets(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
+    """Build the rows for scrape targets (all, up, lost, duplicated, waiting) and for the age of the samples."""
     now = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max")
     before = d.per_pod(d.over("max_over_time", UP, LOST_AFTER_SECONDS), within="max")
     copies = d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="count")
@@ -138,14 +140,16 @@ def targets(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
         Item(LOST, nothing, f"(({now} == 0) and ({before} == 1))"),
         Item(COPIES, nothing, d.per_object("max", f"({copies} > 1)")),
     ]
+    if wanted.ungated_windows:
+        items += [scrapes.timed_out(d), *scrapes.waits(d, wanted.ungated_windows)]
     sources = [metric for metric in (m.in_flight, m.requests) if metric]
     if sources:
         times = " or ".join(d.per_pod(d.sample_time(metric), within="min") for metric in sources)
-        scrapes = d.per_pod(d.without_replicas(d.sample_time(sources[0])), within="count", across="count")
+        jobs = d.per_pod(d.without_replicas(d.sample_time(sources[0])), within="count", across="count")
         items += [
             Item("oldest", nothing, d.per_object("min", times)),
             Item("newest", nothing, d.per_object("max", times)),
-            Item(JOBS, nothing, f"({d.per_object('max', scrapes)} > 1)"),
+            Item(JOBS, nothing, f"({d.per_object('max', jobs)} > 1)"),
         ]
     return items
 
@@ -218,6 +222,23 @@ def service(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
         total = f"(({total} - {waits}) or {total})"
     runs = d.per_object("sum", d.per_pod(d.histogram_part(m.duration, "count", window)))
     return [Item(S.SERVICE_TIME, frozenset(fields), f"({total} / ({runs} > 0))", frozenset({"queue_wait"}))]
+
+
+@along
+def busiest_pod(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
+    """Build the rows for the mean concurrency of the busiest pod: the seconds of runs that it completes per second."""
+    if not m.duration or not wanted.ungated_windows:
+        return []
+    items: list[Item] = []
+    for name in BUSIEST_POD_LOADS:
+        pods = d.per_pod(d.histogram_part(m.duration, "sum", _window(d, name)))
+        items.append(Item(name, frozenset({"duration"}), d.per_object("max", pods)))
+    return items
+
+
+def durations(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
+    """Build all rows that come from the sum of the run durations."""
+    return service(m, d, wanted) + busiest_pod(m, d, wanted)
 
 
 @along
@@ -318,7 +339,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     errors,
     _only("refusals"),
     cache,
-    service,
+    durations,
     memory,
     cpu,
 )
