@@ -154,7 +154,7 @@ def case_of(group: Group) -> Case:
     if not group.clairvoyant:
         return case
     digest, variant = _trace_digest(group.load, group.seed), group.variant
-    inputs = ("clairvoyant", digest, group.seed, variant.outages, variant.slowdown, variant.model)
+    inputs = ("clairvoyant", digest, group.seed, variant.outages, variant.outage, variant.slowdown, variant.model)
     hours = cached(lambda: prepare(trace, variant, group.seed, calls()).clairvoyant_hours, *inputs)
     return replace(case, clairvoyant_hours=hours)
 

@@ -145,6 +145,14 @@ def reroute(s: State, p: int, t: float) -> None:
     serve(s, t)
 
 
+@inlined
+def _exported_runs(s: State, p: int) -> int:
+    """Return the value of the pod's in-flight gauge."""
+    if s.constants[c.HIDES_WAIT] > 0:
+        return int(s.pod_ints[p, c.ACTIVE] + s.pod_ints[p, c.UNPOOLED])
+    return runs_in(s, p)
+
+
 @compiled
 def scrape(s: State, t: float) -> None:
     """Record what Prometheus reads from all pods that have started."""
@@ -159,7 +167,7 @@ def scrape(s: State, t: float) -> None:
             continue
         pass_time(s, p, t)
         scrape_cohorts(s, p, t)
-        runs = runs_in(s, p)
+        runs = _exported_runs(s, p)
         pods += 1
         busy += runs
         if s.pod_ints[p, c.STATUS] == c.READY:

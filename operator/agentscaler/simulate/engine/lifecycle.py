@@ -77,6 +77,8 @@ def next_timeout(s: State, p: int) -> tuple[float, int]:
         due = s.arrival[r] + s.constants[c.TIMEOUT]
         if s.slot_ints[p, k, c.OUTCOME] == c.NOT_SENT:
             due = min(due, s.arrival[r] + s.wait[r] + s.constants[c.POOL_TIMEOUT])
+        elif s.constants[c.HIDES_WAIT] > 0:
+            continue  # A thread does not notice that its client has left.
         if due < at:
             at, slot = due, k
     return at, slot
@@ -137,6 +139,7 @@ def free_slot(s: State, p: int, k: int) -> None:
         for e in range(c.SLOT_INTS):
             s.slot_ints[p, k, e] = s.slot_ints[p, last, e]
         s.slot_mem[p, k] = s.slot_mem[p, last]
+        s.slot_began[p, k] = s.slot_began[p, last]
     s.pod_ints[p, c.BUSY] = last
     s.ints[c.RUNNING_N] -= 1
     if s.pod_ints[p, c.STATUS] == c.DRAINING:

@@ -68,6 +68,15 @@ class Slowdown:
 
 
 @dataclass(frozen=True, slots=True)
+class Outage:
+    """A period in which the provider fails this share of the calls."""
+
+    share: float
+    begin_seconds: float
+    end_seconds: float
+
+
+@dataclass(frozen=True, slots=True)
 class Growth:
     """A period over which the memory of new runs grows linearly to `factor` times its size, where it stays."""
 
@@ -236,6 +245,9 @@ class ServiceModel:
     """Share of the memory limit above which page cache is reclaimed."""
     memory_noise_mb: float = 0.0
     """Each memory sample is off by a uniform amount of up to this many megabytes."""
+    hides_wait: bool = False
+    """Whether the pool consists of threads, and the exporter sees a run only once it has one. A run whose client gives
+    up while it waits is never counted. A thread finishes its run and counts it, even if the client has left."""
 
     @property
     def parallel_runs(self) -> int:
@@ -327,6 +339,8 @@ class Variant:
     warm_up_seconds: float = 0.0
     """Initial period that latency, failed share and mean pods leave out."""
     model: ServiceModel = ServiceModel()
+    outage: Outage | None = None
+    """One given outage. It replaces the random `outages` and the model's `error_share`."""
 
     @property
     def has_peers(self) -> bool:

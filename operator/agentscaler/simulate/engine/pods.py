@@ -98,6 +98,7 @@ def _activate(s: State, p: int, k: int, t: float) -> None:
     """Give run `k` a place in the agent's pool: it calls the provider and uses CPU from now on."""
     r = s.slot_ints[p, k, c.REQUEST]
     s.slot_ints[p, k, c.OUTCOME] = call_outcome(s, r, t)
+    s.slot_began[p, k] = t
     _set_times(s, p, k)
     s.pods[p, c.CPU] += s.cores[r]
     s.pod_ints[p, c.ACTIVE] += 1
@@ -117,6 +118,7 @@ def _enter_agent(s: State, p: int, k: int, t: float) -> None:
             pooled = False
             note_refusal(s, p, t)
     s.slot_ints[p, k, c.POOLED], s.slot_ints[p, k, c.OUTCOME] = pooled, outcome
+    s.slot_began[p, k] = t
     if pooled and outcome == c.OK:
         _activate(s, p, k, t)
         return
@@ -219,17 +221,20 @@ def end_run(s: State, p: int, k: int, t: float, fate: int) -> None:
     """End run `k` with this fate, and pass its place in the agent's pool to the next run."""
     r = s.slot_ints[p, k, c.REQUEST]
     seconds = t - s.arrival[r]
-    if s.slot_ints[p, k, c.IN_LANE] == 0:
-        _count_end(s, p, seconds, fate)
+    hides_wait = s.constants[c.HIDES_WAIT] > 0
+    is_unseen = hides_wait and s.slot_ints[p, k, c.OUTCOME] == c.NOT_SENT
+    if s.slot_ints[p, k, c.IN_LANE] == 0 and not is_unseen:
+        _count_end(s, p, t - s.slot_began[p, k] if hides_wait else seconds, fate)
     if may_use_lane(s, r):
         note_duration(s, p, seconds - s.wait[r])
     s.world[c.BUSY_SECONDS] += seconds - s.wait[r]
-    if fate == c.DONE:
+    has_client_left = hides_wait and seconds > s.constants[c.TIMEOUT]
+    if fate == c.DONE and not has_client_left:
         s.fate[r] = c.DONE
         s.latency[r] = seconds
         s.ints[c.DONE_N] += 1
     else:
-        conclude(s, r, fate)
+        conclude(s, r, c.ABANDONED if has_client_left else fate)
     s.pods[p, c.PAGE_CACHE_MB] += s.constants[c.PAGE_CACHE_PER_RUN]
     close_if_queued(s, p, r)
     free_slot(s, p, k)

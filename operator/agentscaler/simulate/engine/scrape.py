@@ -11,6 +11,7 @@ from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.target import Pod
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.state import Floats, State
+from agentscaler.simulate.engine.targets import PodSample, sample_pods
 
 COUNTERS = {
     "requests": c.POD_PART + c.COMPLETED,
@@ -42,6 +43,8 @@ HISTOGRAMS = {
 """First bucket's column; `latency` counts successful runs only."""
 _GAUGE = {name: column for column, name in enumerate(c.GAUGES)}
 _LEVEL_STARTS = np.array([0, *(level + 1 for level in LEVELS[:-1])])
+SAME_TIME_SECONDS = 1e-6
+"""Times that differ by less than this are equal, apart from rounding."""
 EXTRAPOLATED = 1.1
 """Prometheus extrapolates a rate to the edge of its window if that is within this many sample intervals."""
 
@@ -162,6 +165,16 @@ class View:
         """Compute `histogram_quantile`. Return NaN without observations, and None with fewer than two samples."""
         counts = self.increases(histogram, window_seconds)
         return None if counts is None else histogram_quantile(q, counts)
+
+    def pod_samples(self) -> list[PodSample]:
+        """Return what each pod would answer to a scrape now. Unlike the other values, these have no delay.
+
+        Raises:
+            ValueError: no scrape falls on this time.
+        """
+        if abs(self._s.world[c.NEXT_SCRAPE] - self._step - self.now) > SAME_TIME_SECONDS:
+            raise ValueError("Samples of single pods exist only at the time of a scrape. Decide at those times.")
+        return sample_pods(self._s)
 
     def cohort_counters(self, *, quick: bool = False) -> Floats:
         """Return the cohort counters of all pods, with one row for each of the `LEVELS`; with `quick`, of quick runs.

@@ -278,8 +278,9 @@ ROW: Final = QUEUE_PART + QUEUE_COUNTERS
     SILENT_SHARE,
     UNCOUNTED_SECONDS,
     DEPENDENCY_IS_PROVIDER,
+    HIDES_WAIT,
     CONSTANTS,
-) = range(59)
+) = range(60)
 
 # Settings of a breaker. A window of 0 seconds counts the last `MIN_CALLS` calls instead.
 THRESHOLD, OPEN_FOR, WINDOW, MIN_CALLS, TRIALS, BREAKER_FIELDS = range(6)
@@ -334,6 +335,8 @@ class State(NamedTuple):
     slot_times: Floats
     slot_ints: Ints
     slot_mem: Floats
+    slot_began: Floats
+    """When each run got its place in the agent's pool. Until then, when it reached the agent."""
     call_times: Floats
     call_bad: NDArray[np.uint8]
     quick_durations: Floats
@@ -416,6 +419,7 @@ def empty(
         slot_times=np.zeros((pods, MAX_WORKERS, SLOT_TIMES)),
         slot_ints=np.zeros((pods, MAX_WORKERS, SLOT_INTS), np.int64),
         slot_mem=np.zeros((pods, MAX_WORKERS)),
+        slot_began=np.zeros((pods, MAX_WORKERS)),
         call_times=np.zeros((pods, CALL_WINDOW)),
         call_bad=np.zeros((pods, CALL_WINDOW), np.uint8),
         quick_durations=np.zeros((pods, DURATIONS_KEPT)),

@@ -97,7 +97,7 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         slowed = (slow.begin_seconds <= arrival) & (arrival < slow.end_seconds)
         service = np.where(slowed, slow.factor * service, service)
     fail = stream(4).random(n)
-    outages = _outages(trace.duration_seconds, model, stream(6)) if variant.outages else _steady_errors(model)
+    outages = _failures(variant, trace.duration_seconds, stream(6))
     tokens = np.zeros(n)
     if trace.input_tokens is not None and trace.output_tokens is not None:
         tokens = trace.input_tokens + trace.output_tokens
@@ -194,6 +194,13 @@ def _start_ups(variant: Variant, rng: np.random.Generator) -> Floats:
     median = model.start_up_median_seconds if variant.start_up_seconds is None else variant.start_up_seconds
     sigma = log(model.start_up_p95_seconds / model.start_up_median_seconds) / Z95
     return median * np.exp(sigma * rng.standard_normal(STARTS))
+
+
+def _failures(variant: Variant, duration: float, rng: np.random.Generator) -> Outages:
+    """Return the periods in which the provider fails."""
+    if (given := variant.outage) is not None:
+        return Outages(*(np.full(1, float(each)) for each in (given.begin_seconds, given.end_seconds, given.share)))
+    return _outages(duration, variant.model, rng) if variant.outages else _steady_errors(variant.model)
 
 
 def _steady_errors(model: ServiceModel) -> Outages:

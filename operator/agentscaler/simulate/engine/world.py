@@ -240,4 +240,5 @@ def _describe_agent(values: Floats, model: ServiceModel) -> None:
     values[c.SLOW_POD_SHARE], values[c.SLOW_POD_PACE] = model.slow_pod_share, model.slow_pod_speed
     values[c.COLD_SECONDS], values[c.COLD_PACE] = model.cold_seconds, model.cold_speed
     values[c.QUEUE_SIZE] = model.queue_size
+    values[c.HIDES_WAIT] = float(model.hides_wait)
     values[c.QUICK_SECONDS], values[c.LANE_PLACES] = model.quick_seconds, model.lane_places
