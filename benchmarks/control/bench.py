@@ -18,6 +18,8 @@ from benchmarks.control.contest import Contest, contest
 from benchmarks.control.loads import AnyLoad
 from benchmarks.control.objectives import arms
 from benchmarks.control.objectives.agents import PlainAgent
+from benchmarks.control.objectives.sections import STEADY, Section
+from benchmarks.control.objectives.sections import Outcome as PlainOutcome
 from benchmarks.control.plan import OURS, Part
 from benchmarks.control.population import Agent
 from benchmarks.control.scenario_report import Outcome
@@ -98,8 +100,18 @@ class Bench:
         """Run the random agents under the operator and under the HPA."""
         return self._all(contest_report.TITLE, partial(contest, seeds=seeds), agents)
 
-    def run_objectives(self, agents: Sequence[PlainAgent]) -> list[arms.Comparison]:
-        """Run the agents without a gate under the operator, its other checkouts and the baselines."""
+    def run_objectives(self, section: Section, agents: Sequence[PlainAgent]) -> list[PlainOutcome]:
+        """Run one section of the agents without a gate."""
+        title = f"Objectives: {section.name}"
+        if section is not STEADY or not self.versions:
+            return self._all(title, section.run, agents)
+        # An older checkout cannot simulate a hidden wait.
+        visible = [agent for agent in agents if not agent.hides_wait]
+        hidden = [agent for agent in agents if agent.hides_wait]
+        return [*self._compare_versions(visible), *self._all(title, section.run, hidden)]
+
+    def _compare_versions(self, agents: Sequence[PlainAgent]) -> list[arms.Comparison]:
+        """Run agents without a gate under the operator, its other checkouts and the baselines."""
         found = self._all("Objectives", arms.compare, agents)
         for version in self.versions:
             with version.in_new_processes():

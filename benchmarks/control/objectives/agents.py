@@ -27,6 +27,10 @@ BUCKETS = {
     "short": tuple(bound for bound in state.BUCKETS if bound <= 10),
 }
 """Bounds of the duration histogram. OpenTelemetry's default ends at 10 s."""
+SEED_BLOCK = 1000
+"""Seeds come in blocks of this size. The agents in the second half of each block hide their wait."""
+FIRST_HIDDEN = SEED_BLOCK // 2
+"""The position in a block of the first agent that hides its wait."""
 
 
 class PlainKind(StrEnum):
@@ -40,10 +44,16 @@ class PlainKind(StrEnum):
     HEAP = "heap"
     ERRORS = "errors"
     SLOW = "slow"
+    THREADS = "threads"
+    BLOCKING = "blocking"
 
 
-IN_TURN = (*PlainKind, PlainKind.POOL, PlainKind.POOL_TIMEOUT)
-"""Seeds take these kinds in turn, so that a small sample has them all."""
+HIDDEN_IN_TURN = (*[PlainKind.THREADS] * 4, PlainKind.BLOCKING)
+"""The kinds whose wait is outside the exporter's timer. Their seeds take them in turn."""
+IN_TURN = (*(kind for kind in PlainKind if kind not in HIDDEN_IN_TURN), PlainKind.POOL, PlainKind.POOL_TIMEOUT)
+"""The other seeds take these kinds in turn, so that a small sample has them all."""
+NEVER_CURABLE = (PlainKind.HEAP, PlainKind.ERRORS, PlainKind.SLOW)
+"""The kinds that miss an objective with any number of pods."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,6 +67,22 @@ class PlainAgent:
     latency_seconds: float
     has_gauge: bool
     buckets: str
+    scrapes_queue: bool = False
+    """Whether a scrape waits for a thread, as a run does."""
+
+    @property
+    def hides_wait(self) -> bool:
+        """Whether the wait for a thread is outside the exporter's timer."""
+        return self.variant.model.hides_wait
+
+    @property
+    def seconds(self) -> float:
+        """The duration of the load."""
+        return self.load.points[-1][0]
+
+    def starting_with(self, replicas: int) -> PlainAgent:
+        """Return this agent with another first replica count."""
+        return replace(self, variant=replace(self.variant, first_replicas=replicas))
 
     @property
     def policy(self) -> Policy:
@@ -80,6 +106,7 @@ class PlainAgent:
             self.kind is PlainKind.MEMORY and f"holds {(LIMIT_MB - model.base_mb) // model.run_mb:.0f}",
             f"{load.points[0][1] * load.run_seconds:.0f} runs of {load.run_seconds:.0f} s",
             "gauge" if self.has_gauge else "no gauge",
+            self.hides_wait and ("scrapes queue" if self.scrapes_queue else "scrapes bypass"),
             f"{self.buckets} buckets",
             f"starts with {self.variant.first_replicas}",
         )
@@ -88,9 +115,11 @@ class PlainAgent:
 
 def plain_agent(seed: int) -> PlainAgent:
     """Draw the agent of a seed."""
-    rng, kind = Random(f"plain agent {seed}"), IN_TURN[seed % len(IN_TURN)]
-    capacity = log_uniform(rng, 5, 20) if kind is PlainKind.MEMORY else log_uniform(rng, 2, 12)
-    full_pods = log_uniform(rng, 1.5, 8)
+    rng = Random(f"plain agent {seed}")
+    hides_wait = seed % SEED_BLOCK >= FIRST_HIDDEN
+    kinds = HIDDEN_IN_TURN if hides_wait else IN_TURN
+    kind = kinds[seed % len(kinds)]
+    capacity, full_pods = _size(rng, kind)
     runs = capacity * full_pods
     run_seconds = log_uniform(rng, max(2, runs / MAX_RATE), min(60, runs / MIN_RATE))
     sigma, bounds = rng.uniform(0.3, 0.8), (0.0, LONGEST * run_seconds)
@@ -106,7 +135,18 @@ def plain_agent(seed: int) -> PlainAgent:
         first_replicas=rng.choice((1, ceil(full_pods), ceil(3 * full_pods))),
     )
     [buckets] = rng.choices(list(BUCKETS), (3, 6, 1))
-    return PlainAgent(seed, kind, load, variant, round(slack * unloaded_p95, 1), rng.random() < 0.5, buckets)
+    agent = PlainAgent(seed, kind, load, variant, round(slack * unloaded_p95, 1), rng.random() < 0.5, buckets)
+    if hides_wait:  # Four consecutive seeds have all combinations.
+        return replace(agent, scrapes_queue=seed % 2 == 0, has_gauge=seed // 2 % 2 == 0)
+    return agent
+
+
+def _size(rng: Random, kind: PlainKind) -> tuple[float, float]:
+    """Draw the runs that fill a pod, and the pods that the load fills."""
+    if kind is PlainKind.BLOCKING:  # Such pods must be idle most of the time, so a larger load would need too many.
+        return 1, log_uniform(rng, 1, 4)
+    least, most = {PlainKind.MEMORY: (5, 20), PlainKind.THREADS: (2, 16)}.get(kind, (2, 12))
+    return log_uniform(rng, least, most), log_uniform(rng, 1.5, 8)
 
 
 def _model(rng: Random, kind: PlainKind, capacity: float, run_seconds: float) -> ServiceModel:
@@ -118,6 +158,8 @@ def _model(rng: Random, kind: PlainKind, capacity: float, run_seconds: float) ->
         memory_noise_mb=rng.uniform(0, 10),
     )
     pool = replace(model, pool_size=round(capacity))
+    if kind in HIDDEN_IN_TURN:  # A request that waits in a socket uses no memory.
+        return replace(pool, hides_wait=True).with_memory(BASE_MB, 0)
     heap = replace(model, memory_noise_mb=rng.uniform(0, 60))
     return {
         PlainKind.POOL: pool,

@@ -7,6 +7,7 @@ from math import isnan, nan
 
 import numpy as np
 
+from agentscaler.api.conditions import ConditionType
 from agentscaler.core.model.observation import RATE_SECONDS, Observation
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.core.model.policy import Policy
@@ -14,6 +15,7 @@ from agentscaler.frameworks.opentelemetry import PRESET
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.evaluation import health
 from agentscaler.signals.evaluation.readings import readings_of
+from agentscaler.signals.query.containers import MEASURED_PODS
 from agentscaler.signals.query.item import quantile_row, window_row
 from agentscaler.signals.query.plan import plan
 from agentscaler.signals.query.request import SignalRequest
@@ -27,21 +29,22 @@ from agentscaler.simulate.engine.state import Floats
 from agentscaler.simulate.engine.world import Orders
 from agentscaler.simulate.product import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
 from benchmarks.control.objectives.agents import BUCKETS, ERROR_RATIO, MAX_REPLICAS, MEMORY_RATIO, QUANTILE, PlainAgent
+from benchmarks.control.objectives.series import PodSeries
 from benchmarks.control.scenarios import LIMIT_MB
 
 LATENCY_ROW = quantile_row(S.LATENCY, QUANTILE, WINDOW_SECONDS)
 ERROR_ROW = window_row(S.ERROR_RATIO, WINDOW_SECONDS)
 
 
-def _histogram(view: View, agent: PlainAgent, name: str, window_seconds: float) -> Floats | None:
+def _histogram(view: View | PodSeries, agent: PlainAgent, name: str, window_seconds: float) -> Floats | None:
     """Merge the simulator's buckets into the agent's."""
     counts = view.increases(name, window_seconds)
     starts = [0, *(state.BUCKETS.index(bound) + 1 for bound in BUCKETS[agent.buckets])]
     return None if counts is None else np.add.reduceat(counts, starts)
 
 
-def rows_of(view: View, agent: PlainAgent) -> dict[str, float]:
-    """Return the results of the operator's queries."""
+def rows_of(view: View | PodSeries, agent: PlainAgent) -> dict[str, float]:
+    """Return the results of the operator's queries that add up all pods."""
 
     def rate(name: str, seconds: float = WINDOW_SECONDS) -> float:
         return view.rate(name, seconds) or 0.0
@@ -67,11 +70,42 @@ def rows_of(view: View, agent: PlainAgent) -> dict[str, float]:
     return rows
 
 
+def _pod_rows(series: PodSeries) -> dict[str, float]:
+    """Return the results of the operator's queries that compare single pods."""
+    rows: dict[str, float | None] = {
+        S.TARGETS_TIMED_OUT: series.timed_out(),
+        window_row(S.SCRAPE_WAIT, WINDOW_SECONDS): series.scrape_wait(WINDOW_SECONDS),
+        S.BUSIEST_POD_LOAD_60: series.highest_rate("duration_sum", 60),
+        S.BUSIEST_POD_LOAD_300: series.highest_rate("duration_sum", 300),
+    }
+    return {row: value for row, value in rows.items() if value is not None}
+
+
+def _outside_rows(view: View, series: PodSeries) -> dict[str, float]:
+    """Return the rows that exist even if all scrapes of the agent fail. The kubelet reports the memory."""
+    if not (pods := view.gauge("pods")):
+        return {}
+    return {
+        S.TARGETS: view.gauge("targets") or pods,
+        S.TARGETS_UP: series.gauge("pods") or 0.0,
+        S.MEMORY_MAX_BYTES: MEGABYTE * (view.gauge("memory_max") or 0.0),
+        S.MEMORY_MEAN_BYTES: MEGABYTE * (view.gauge("memory_mean") or 0.0),
+        MEASURED_PODS: pods,
+    }
+
+
+def _missing_pods(series: PodSeries) -> str:
+    """Describe the pods whose scrapes have begun to fail, as the collector does."""
+    if not (lost := series.lost()):
+        return ""
+    return health.TERMINATING if all(pod.is_terminating for pod in lost) else health.SCRAPES_FAIL
+
+
 class PlainOperator(Agentscaler):
     """The operator. The collector's own code turns the query results into signals."""
 
-    def __init__(self, agent: PlainAgent, policy: Policy, *, keep: bool = False) -> None:
-        super().__init__(policy, keep)
+    def __init__(self, agent: PlainAgent, policy: Policy) -> None:
+        super().__init__(policy, keep=True)
         latency, server = policy.objectives.latency, Server(name="default", url="http://prometheus")
         request = SignalRequest(
             uid="agent",
@@ -91,14 +125,34 @@ class PlainOperator(Agentscaler):
         self._limits = health.Limits(server.stale_after_seconds, queries.dialect.memory_stale_after_seconds)
         self._agent, self._request = agent, request
         self._slow: dict[str, float] = {}
+        self._series = PodSeries(agent)
         self.observations: list[Observation] = []
 
-    def _observe(self, view: View, now: float) -> Observation:
-        rows, bounds = rows_of(view, self._agent), BUCKETS[self._agent.buckets]
+    @property
+    def objectives_met(self) -> list[bool | None]:
+        """The status of the condition ObjectivesMet after each pass."""
+        return [
+            next((each.status for each in decision.conditions if each.type is ConditionType.OBJECTIVES_MET), None)
+            for decision in self.decisions
+        ]
+
+    def _rows(self, view: View, source: View | PodSeries) -> dict[str, float]:
+        rows = rows_of(source, self._agent) | _pod_rows(self._series)
+        if self._agent.hides_wait:
+            rows |= _outside_rows(view, self._series)
         if S.PODS_REPORTING in rows:
-            rows |= dict.fromkeys(("newest", "oldest", "memoryNewest"), self.epoch + view.observed_at)
+            rows |= dict.fromkeys(("newest", "oldest"), self.epoch + view.observed_at)
+        if S.MEMORY_MAX_BYTES in rows:
+            rows["memoryNewest"] = self.epoch + view.observed_at
+        return rows
+
+    def _observe(self, view: View, now: float) -> Observation:
+        self._series.scrape(view)
+        # The simulator's own sums over the pods assume that every scrape of a running pod succeeds.
+        source = self._series if self._agent.hides_wait else view
+        rows, bounds = self._rows(view, source), BUCKETS[self._agent.buckets]
         if now - self._buckets_at >= BUCKETS_SECONDS:
-            counts, self._buckets, self._buckets_at = _histogram(view, self._agent, "duration", 600), (), now
+            counts, self._buckets, self._buckets_at = _histogram(source, self._agent, "duration", 600), (), now
             if counts is not None and counts.any():
                 self._buckets = tuple(zip(bounds, (counts.cumsum()[:-1] / counts.sum()).tolist(), strict=True))
             self._slow = {f"saturated:{LATENCY_ROW}": bounds[-1]} if rows.get(LATENCY_ROW) == bounds[-1] else {}
@@ -111,6 +165,7 @@ class PlainOperator(Agentscaler):
             ("", ""),
             has_freshness=True,
             latency_bounds=known,
+            missing_pods=_missing_pods(self._series) if self._agent.hides_wait else "",
         )
         seen = health.observe(
             results,
@@ -122,8 +177,7 @@ class PlainOperator(Agentscaler):
             interval_advice="",
             rate_seconds=RATE_SECONDS,
         )
-        if self.keep:
-            self.observations.append(seen)
+        self.observations.append(seen)
         return replace(seen, counts_cohorts=False)
 
 

@@ -36,7 +36,7 @@ def small(**model: Any) -> PlainAgent:
 
 
 def observed(agent: PlainAgent) -> Observation:
-    operator = PlainOperator(agent, agent.policy, keep=True)
+    operator = PlainOperator(agent, agent.policy)
     play(prepare(replace(agent.load, points=steady(1, 180)).trace(0), agent.variant, 0, reference=False), operator)
     return operator.observations[-1]
 
