@@ -769,7 +769,8 @@ spec:
                               not starting with ''__'''
                             rule: self.all(label, label.matches('^[a-zA-Z_][a-zA-Z0-9_./-]*$') && !label.startsWith('__'))
                           description: Label values that select the series. A value that starts with ~ is an anchored regular
-                            expression.
+                            expression, and one that starts with !~ selects the series that do not match it. Any other value
+                            is a literal, even if it starts with !.
                           additionalProperties:
                             maxLength: 256
                             type: string

@@ -13,7 +13,8 @@ spec:
   signals:
     overrides:
       requests: {metric: http_requests_total, kind: Counter, matchers: {method: POST}}
-      failedRequests: {metric: http_requests_total, kind: Counter, matchers: {method: POST, status: "~5.."}}
+      # The last three codes are visible only with Instrumentator(should_group_status_codes=False).
+      failedRequests: {metric: http_requests_total, kind: Counter, matchers: {method: POST, status: "~5..|408|429|499"}}
       duration: {metric: http_request_duration_seconds, kind: Histogram, matchers: {method: POST}}
       # Only this histogram has buckets above 1 s. It has no labels, so probes and scrapes lower its quantiles,
       # unless the service uses Instrumentator(excluded_handlers=["/health", "/metrics"]).

@@ -98,7 +98,8 @@ class Override(Model):
         ]
         | None
     ) = None
-    """Label values that select the series. A value that starts with ~ is an anchored regular expression."""
+    """Label values that select the series. A value that starts with ~ is an anchored regular expression, and one that
+    starts with !~ selects the series that do not match it. Any other value is a literal, even if it starts with !."""
     scale: Scale | None = None
     """Factor that converts the metric to seconds, bytes or cores, such as "0.001" for milliseconds."""
 

@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
+NEGATED: Final = "!~"
+"""The prefix of a matcher that selects the series whose label does not match a regular expression."""
+
 
 class MetricKind(StrEnum):
     """How a metric is read."""
@@ -20,7 +23,8 @@ class MetricKind(StrEnum):
 class Metric:
     """One metric of the agent.
 
-    `matchers` are exact label values; a value that starts with `~` is a regular expression.
+    `matchers` are exact label values. A value that starts with `~` is a regular expression, and one that starts with
+    `!~` is a negated regular expression.
     """
 
     name: str

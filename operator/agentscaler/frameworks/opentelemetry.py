@@ -20,6 +20,8 @@ _POST: Final = ("http_request_method", "POST")
 _OLD_POST: Final = ("http_method", "POST")
 """Runs are POST requests. Probes and page loads are not."""
 _FAILED, _SUCCEEDED = ("error_type", "~.+"), ("error_type", "")
+_FAILED_STATUS: Final = "5..|0|408|429|499"
+"""The status codes of runs that failed for their client: server errors, no response, timeouts and refusals for load."""
 _IN_FLIGHT: Final = "http_server_active_requests|http_server_active_requests__request_"
 
 
@@ -38,26 +40,31 @@ def _runs(names: str) -> Metrics:
     )
 
 
+def _succeeded(label: str) -> tuple[tuple[str, str], ...]:
+    """Return the matchers for the responses that are no failures. A request without a status code had no response."""
+    return (label, "~[1-4].."), (label, f"!~{_FAILED_STATUS}")
+
+
 AGENTS: Final = _runs("gen_ai_invoke_agent_duration")
 """The last fallback, because every agent invocation counts as a run, including nested ones."""
 WORKFLOWS: Final = replace(_runs("gen_ai_invoke_workflow_duration|gen_ai_workflow_duration"), otherwise=AGENTS)
 """The name that agents export, and the name in the semantic conventions."""
 OLD_HTTP: Final = Metrics(
     requests=_timed("http_server_duration", _OLD_POST, units=_MILLISECONDS),
-    failed_requests=_timed("http_server_duration", _OLD_POST, ("http_status_code", "~5.."), units=_MILLISECONDS),
-    duration=_timed("http_server_duration", _OLD_POST, units=_MILLISECONDS),
-    successful_duration=_timed(
-        "http_server_duration", _OLD_POST, ("http_status_code", "~[1-4].."), units=_MILLISECONDS
+    failed_requests=_timed(
+        "http_server_duration", _OLD_POST, ("http_status_code", f"~{_FAILED_STATUS}"), units=_MILLISECONDS
     ),
+    duration=_timed("http_server_duration", _OLD_POST, units=_MILLISECONDS),
+    successful_duration=_timed("http_server_duration", _OLD_POST, *_succeeded("http_status_code"), units=_MILLISECONDS),
     in_flight=replace(gauge(_IN_FLIGHT, _OLD_POST), late=True),
     otherwise=WORKFLOWS,
 )
 """The old HTTP conventions, which Python's instrumentation still uses by default."""
 HTTP: Final = Metrics(
     requests=_timed("http_server_request_duration", _POST),
-    failed_requests=_timed("http_server_request_duration", _POST, ("http_response_status_code", "~5..")),
+    failed_requests=_timed("http_server_request_duration", _POST, ("http_response_status_code", f"~{_FAILED_STATUS}")),
     duration=_timed("http_server_request_duration", _POST),
-    successful_duration=_timed("http_server_request_duration", _POST, ("http_response_status_code", "~[1-4]..")),
+    successful_duration=_timed("http_server_request_duration", _POST, *_succeeded("http_response_status_code")),
     in_flight=replace(gauge(_IN_FLIGHT, _POST), late=True),
     upstream_calls=_timed("gen_ai_client_operation_duration"),
     upstream_429=_timed("gen_ai_client_operation_duration", ("error_type", "~429|.*RateLimit.*")),

@@ -33,13 +33,16 @@ SPECS = {
 USUAL, SLOW = {10.0: 0.0, 30.0: 1.0, 60.0: 1.0}, {10.0: 0.0, 30.0: 0.0, 60.0: 0.1}
 
 
-def export(stage: Stage, library: str, at: Mapping[str, str], rates: Mapping[str, float], mean: float) -> None:
+def export(
+    stage: Stage, library: str, at: Mapping[str, str], rates: Mapping[str, float], mean: float, *, grouped: bool = True
+) -> None:
     """Add a pod's runs, with a rate for each status code, and other requests that must not count."""
     runs, quick = USUAL if mean < 30 else SLOW, dict.fromkeys(USUAL, 1.0)
     traffic = [("POST", code, rate, runs, mean) for code, rate in rates.items()]
     for method, code, rate, shares, seconds in (*traffic, *(("GET", each, 3, quick, 0.01) for each in ("200", "503"))):
         if library == "fastapi":
-            stage.counter("http_requests_total", rate, {**at, "method": method, "status": f"{code[0]}xx"})
+            status = f"{code[0]}xx" if grouped else code
+            stage.counter("http_requests_total", rate, {**at, "method": method, "status": status})
         elif library == "spring":
             labels = {**at, "method": method, "status": code}
             stage.histogram("http_server_requests_seconds", rate, shares, seconds, labels)
@@ -78,6 +81,11 @@ def services() -> Iterator[Prometheus]:
                 export(stage, library, at, rates, mean)
                 stage.gauge("up", 1, at)
                 stage.gauge("container_memory_working_set_bytes", 3e8, {**at, "job": "kubelet", "container": "agent"})
+        pod = pod_name(f"{library}-refusing")
+        at = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
+        failures = ("503", "408", "429", "499", "0" if library in {"istio", "otel"} else "504")
+        export(stage, library, at, {"200": 0.4, "404": 0.1} | dict.fromkeys(failures, 0.1), 20.0, grouped=False)
+        stage.gauge("up", 1, at)
     prometheus = Prometheus()
     prometheus.backfill(stage.text)
     with prometheus:
@@ -121,6 +129,38 @@ async def test_every_objective_has_data_although_pods_lack_a_5xx_series(
     assert {name: observed.value(name) for name in expected} == pytest.approx(expected)
     assert {observed.signal(name).health for name in expected} == {Health.FRESH}
     assert observed.problems == ()
+
+
+@pytest.mark.parametrize("library", SPECS)
+async def test_timeouts_and_refusals_are_failures_and_occupy_the_pod(services: Prometheus, library: str) -> None:
+    observed = await seen(services, f"{library}-refusing", SPECS[library])
+    assert observed.value(SignalName.ERROR_RATIO) == pytest.approx(0.5)
+    assert observed.value(SignalName.BUSIEST_POD_LOAD_60) == pytest.approx(20)
+
+
+async def test_the_latency_of_the_preset_covers_no_failed_run(services: Prometheus) -> None:
+    observed = await seen(services, "otel-refusing", SPECS["otel"])
+    assert observed.signal(SignalName.LATENCY).detail == "n = 60"
+
+
+@pytest.mark.parametrize(
+    ("workload", "matchers", "errors", "detail"),
+    [
+        ("spring-failing", {"status": "!~2.."}, 0.1, ""),
+        ("spring-healthy", {"status": "!~2.."}, 0.0, ""),
+        ("spring-healthy", {"error_type": "!~"}, 0.0, ""),
+        ("spring-healthy", {"code": "!~2.."}, None, "with the label code;"),
+        ("spring-failing", {"status": "!200"}, None, "a negated matcher starts with !~"),
+    ],
+)
+async def test_a_negated_matcher_selects_the_other_values_of_an_existing_label(
+    services: Prometheus, workload: str, matchers: dict[str, str], errors: float | None, detail: str
+) -> None:
+    spec = deepcopy(SPECS["spring"])
+    spec["signals"]["overrides"]["failedRequests"]["matchers"] = {"method": "POST", **matchers}
+    signal = (await seen(services, workload, spec)).signal(SignalName.ERROR_RATIO)
+    assert signal.value == pytest.approx(errors)
+    assert detail in signal.detail
 
 
 async def test_unmapped_errors_are_unknown(services: Prometheus) -> None:

@@ -139,7 +139,7 @@ async def test_invalid_override_is_never_sent(prometheus_with_own_metrics: Prome
 @pytest.mark.full
 @examples(150)
 @given(
-    value=st.text(max_size=40).filter(lambda text: not text.startswith("~")),
+    value=st.text(max_size=40).filter(lambda text: not text.startswith(("~", "!~"))),
     label=st.from_regex(r"[a-zA-Z_][a-zA-Z0-9_]{0,8}", fullmatch=True).filter(lambda name: not name.startswith("__")),
 )
 def test_user_input_always_yields_one_selector_with_that_value(

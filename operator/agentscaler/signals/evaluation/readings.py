@@ -19,7 +19,7 @@ from agentscaler.signals.query.item import quantile_row, window_row
 from agentscaler.signals.query.plan import PRESET, USUAL_QUANTILES, Own, Plan
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler.signals.query.templates import REQUEST_RATES
+from agentscaler.signals.query.templates import REQUEST_RATES, misplaced_negation
 
 _HIGHEST: Final = sys.float_info.max
 _ABOVE_MEAN: Final = 0.9
@@ -163,6 +163,8 @@ def readings_of(
 
 def _absent(plan: Plan, own: Own | None, draft: Reading, *, known: bool) -> str:
     """Return the detail of a signal that has no row."""
+    if draft.signal is S.ERROR_RATIO and own and (literal := misplaced_negation(own.metrics)):
+        return f"{_NO_SERIES} with the label value {literal}; a negated matcher starts with !~"
     if draft.signal is S.ERROR_RATIO and own and (labels := own.metrics.status_labels):
         return f"{_NO_SERIES} with the label {' and '.join(labels)}; check spec.signals.overrides.failedRequests"
     if draft.scope == 0 and (why := plan.preset.unavailable.get(draft.signal)):

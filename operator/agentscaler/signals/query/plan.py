@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from agentscaler.api.signals import KINDS
 from agentscaler.catalog.demand import BUILT_IN
-from agentscaler.catalog.metrics import OF_CONTAINERS, OF_GATES, Metrics
+from agentscaler.catalog.metrics import NEGATED, OF_CONTAINERS, OF_GATES, Metrics
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.capabilities import ALL, Capabilities
@@ -279,7 +279,7 @@ def with_overrides(preset: Metrics, overrides: Overrides, dialect: Dialect) -> M
         if failed and failed.name == ended.name:
             # A misspelled label selects nothing either. But a label that is only tested for presence can be absent.
             own = (each for each in failed.matchers if each not in ended.matchers)
-            changes["status_labels"] = tuple(label for label, value in own if value not in {"", "~.+", "~.*"})
+            changes["status_labels"] = tuple(label for label, value in own if value not in {"", "~.+", "~.*", NEGATED})
     return _along(preset, changes)
 
 

@@ -10,7 +10,7 @@ from decimal import Decimal
 from typing import Final
 
 from agentscaler.api.values import LABEL_NAME, METRIC_NAME
-from agentscaler.catalog.metrics import Metric, MetricKind
+from agentscaler.catalog.metrics import NEGATED, Metric, MetricKind
 from agentscaler.signals.client.capabilities import ALL, LONG_BYTES, Capabilities
 from agentscaler.signals.client.errors import InvalidOverride
 from agentscaler.signals.client.servers import Server, rate_window
@@ -77,7 +77,7 @@ def as_label(name: str) -> str:
 
 
 def matcher(label: str, value: str) -> str:
-    """Return an exact matcher, or a regular expression matcher if the value starts with `~`.
+    """Return an exact matcher, or one for a regular expression if the value starts with `~` or `!~`.
 
     Raises:
         InvalidOverride: The label name is invalid or reserved.
@@ -87,6 +87,8 @@ def matcher(label: str, value: str) -> str:
             f"{label!r} is not a valid label name; use letters, digits, '_', '.', '/' and '-', and no leading '__'"
         )
     name = as_label(label)
+    if value.startswith(NEGATED):
+        return f"{name}!~{quote(value.removeprefix(NEGATED))}"
     return f"{name}=~{quote(value[1:])}" if value.startswith("~") else f"{name}={quote(value)}"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agentscaler.catalog.metrics import Metric, Metrics
+from agentscaler.catalog.metrics import NEGATED, Metric, Metrics
 from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query import containers, scrapes
@@ -182,7 +182,9 @@ def errors(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
         if m.requests and m.failed_requests:
             matchers = (*m.requests.matchers, *((label, "~.+") for label in m.status_labels))
             labeled = _total(d, replace(m.requests, matchers=matchers), window)
-            share = f"clamp_max(({_total(d, m.failed_requests, window)} or 0 * {labeled}) / ({ended} > 0), 1)"
+            failed = _failed(d, m.failed_requests, m.requests, window)
+            failed = failed if misplaced_negation(m) else f"({failed} or 0 * {labeled})"
+            share = f"clamp_max({failed} / ({ended} > 0), 1)"
         elif m.requests and m.successful_requests:
             succeeded = _total(d, m.successful_requests, window)
             share = f"clamp_min(1 - ({succeeded} or 0 * {ended}) / ({ended} > 0), 0)"
@@ -192,6 +194,24 @@ def errors(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
             continue
         items.append(Item(window_row(S.ERROR_RATIO, window), frozenset(fields), share, frozenset({"failed_requests"})))
     return items
+
+
+def _failed(d: Dialect, failed: Metric, ended: Metric, window: int) -> str:
+    """Return the rate of failed runs. The label of a negated matcher must exist, or it selects every run."""
+    negated = [each for each in failed.matchers if each[1].startswith(NEGATED) and each not in ended.matchers]
+    if not negated:
+        return _total(d, failed, window)
+    present = tuple((each[0], "~.+") if each in negated else each for each in failed.matchers)
+    return f"({_total(d, failed, window)} and {_total(d, replace(failed, matchers=present), window)})"
+
+
+def misplaced_negation(m: Metrics) -> str:
+    """Return a literal of the failed runs' matchers that looks like a negation, such as `!200`, or "".
+
+    That it selects no series does not show that no run has failed.
+    """
+    values = (value for _, value in m.failed_requests.matchers) if m.failed_requests else ()
+    return next((value for value in values if value.startswith("!") and not value.startswith(NEGATED)), "")
 
 
 @along
