@@ -224,8 +224,8 @@ class Reason(StrEnum):
     that the metric names match `spec.framework` or `spec.signals.overrides`. For `externalDemand`, check the
     parameters."""
     SIGNALS_INVALID = "SignalsInvalid"
-    """On `MetricsAvailable` and `Ready`. A required metric has an impossible value. Check the metric in the message,
-    and its override."""
+    """On `MetricsAvailable` and `Ready`. A required metric has an impossible value, or contradicts another metric.
+    The message names the metric or the likely cause. Check the exporter and the override."""
     SIGNALS_PARTIAL = "SignalsPartial"
     """On `MetricsAvailable` and `Ready`. Metrics are missing for some pods. Look for failing or missing scrape targets
     in Prometheus."""

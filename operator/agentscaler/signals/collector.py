@@ -20,7 +20,7 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.cohort_reader import CohortReader
 from agentscaler.signals.delays import IngestionDelays, too_late
 from agentscaler.signals.endpoint import PASS_TIMEOUTS, Endpoint, OfObject, Owned, instant
-from agentscaler.signals.evaluation import derived
+from agentscaler.signals.evaluation import cross_checks, derived
 from agentscaler.signals.evaluation.cohorts import Counted
 from agentscaler.signals.evaluation.continuity import Continuity
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
@@ -154,6 +154,8 @@ class Collector:
         self._groups: dict[_GroupKey, _Group] = {}
         self._batches = batches.Batches()
         self._cohorts = CohortReader()
+        self._leaking: set[str] = set()
+        """The UIDs of the objects whose in-flight gauge leaks."""
         self._late: set[asyncio.Task[dict[str, Observation]]] = set()
         self.last_tick_queries: dict[tuple[str, str], int] = {}
 
@@ -428,6 +430,7 @@ class Collector:
             deleted = gone.difference(*(group.members for group in self._groups.values()))
             self._batches.forget(deleted)
             self._cohorts.forget(deleted)
+            self._leaking -= deleted
 
     def _plan(self, key: _GroupKey, requests: Sequence[SignalRequest]) -> Plan:
         """Return the plan for all recently seen objects, so that queries do not depend on which objects are due."""
@@ -530,7 +533,9 @@ class Collector:
         """Return the observations of objects whose queries have all ended."""
         group, intervals = self._groups[key], self._intervals[key.server]
         available, clock = self._endpoints[key.server].available, self._clock()
-        observations = tick.observations(requests, group.slow, now - key.delay_seconds, intervals.advice, leaving)
+        observations = tick.observations(
+            requests, group.slow, now - key.delay_seconds, intervals.advice, leaving, leaking=self._leaking
+        )
         for request in requests:
             member = group.members[request.uid]
             seen, continuity, member.queried_at = observations[request.uid], member.continuity, clock
@@ -539,6 +544,7 @@ class Collector:
             elif request.overrides:  # Their queries end after `_count`.
                 self._delays[key.server].note([request], {request.key: tick.mapped_sample_times(request)}, now)
             intervals.review(request, seen)
+            self._note_leak(request.uid, seen)
             # An outage of the whole server is not bridged, so that a fallback starts on time.
             if not available:
                 seen = continuity.complete(seen)
@@ -551,6 +557,13 @@ class Collector:
                 seen = replace(seen, cohort=found.cohort, counts_cohorts=found.counts_cohorts, calls=found.calls)
             observations[request.uid] = too_late(seen) if self._delays[key.server].is_too_long(request) else seen
         return observations
+
+    def _note_leak(self, uid: str, seen: Observation) -> None:
+        """Remember whether an object's gauge leaks. A pass in which the gauge is unknown changes nothing."""
+        if any(message == cross_checks.LEAKING_GAUGE for _, message in seen.problems):
+            self._leaking.add(uid)
+        elif uid in self._leaking and seen.value(SignalName.IN_FLIGHT) is not None:
+            self._leaking.remove(uid)
 
     def _senders(self, key: _GroupKey, requests: Sequence[SignalRequest], now: float) -> list[Sender]:
         """Return a sender for each part of one group. Each quarantined namespace is a part."""

@@ -176,6 +176,19 @@ def test_queries_of_every_preset_fit_a_server_with_a_length_limit(preset: str) -
     assert max(len(made.dialect.narrowed(query.promql, ())) for query in (*made.quick, *made.slow)) <= LONG_BYTES
 
 
+def test_overrides_that_exceed_the_length_limit_are_divided_without_losing_a_row() -> None:
+    routes = ("route", "~" + "x" * 250)
+    fields = ("duration", "failed_requests", "requests", "successful_duration")
+    requests = [
+        asked(0, overrides=tuple(Override(name, Metric("runs", MetricKind.HISTOGRAM, (routes,))) for name in fields))
+    ]
+    limited = dataclasses.replace(ALL, long_queries=False)
+    (whole,) = (query for query in plan(SERVER, GENERIC, requests).quick if query.scope)
+    parts = [query for query in plan(SERVER, GENERIC, requests, limited).quick if query.scope]
+    assert len(whole.promql) > LONG_BYTES >= max(len(part.promql.replace("\0", "")) for part in parts)
+    assert {row for part in parts for row in part.rows} == whole.rows
+
+
 def test_namespace_matcher_is_omitted_if_the_query_would_be_too_long() -> None:
     namespaces = [f"a-team-with-a-long-name-{number}" for number in range(80)]
     for capabilities, all_narrowed in ((ALL, True), (dataclasses.replace(ALL, long_queries=False), False)):

@@ -10,6 +10,7 @@ from typing import Final
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.client.errors import QueryError, TimedOut, Unreachable, is_rejected
+from agentscaler.signals.evaluation.cross_checks import JUMPING_COUNTERS, Evidence, withdraw_impossible
 from agentscaler.signals.evaluation.derived import derive
 from agentscaler.signals.evaluation.readings import Assessment, Reading
 from agentscaler.signals.query.plan import PRESET
@@ -83,6 +84,8 @@ class View:
     """Why the object's overrides were not queried at all."""
     missing_pods: str = ""
     """`SCRAPES_FAIL`, `TERMINATING`, or empty if every pod that had been scraped and still exists is scraped."""
+    was_leaking: bool = False
+    """Whether the in-flight gauge was found to leak in the last pass."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
@@ -171,7 +174,8 @@ def observe(
 ) -> Observation:
     """Build the observation of one object, including every problem that makes a signal untrustworthy."""
     signals, problems = read(view, readings)
-    derive(signals, {reading.signal: reading for reading in readings})
+    by_signal = {reading.signal: reading for reading in readings}
+    derive(signals, by_signal)
     if view.refused is not None:
         problems.append((view.refused.reason.value, f"Prometheus server {server}: {view.refused}."))
     problems += [
@@ -208,6 +212,9 @@ def observe(
         message = template.format(", ".join(sorted(names)))
         hint = sampled and health in {Health.EMPTY, Health.STALE}
         problems.append((reason, f"{message} {interval_advice}" if hint else message))
+    if cause := withdraw_impossible(signals, Evidence(view.rows, by_signal, view.was_leaking)):
+        problems.insert(0, (Reason.SIGNALS_INVALID, cause))
+        buckets = () if cause == JUMPING_COUNTERS else buckets
     problems += _duplicates(view, server)  # Last, because the first problem becomes the reason of the condition.
     distinct = tuple(dict.fromkeys((str(reason), text) for reason, text in problems))
     return Observation(view.now, signals, buckets, distinct, rate_seconds=rate_seconds)

@@ -98,6 +98,8 @@ class Tick:
         now: float,
         interval_advice: Callable[[SignalRequest], str],
         departures: Mapping[str, Departures],
+        *,
+        leaking: Collection[str] = (),
     ) -> dict[str, Observation]:
         """Assess the signals of some objects and return the observations by UID.
 
@@ -107,6 +109,7 @@ class Tick:
             now: Evaluation time, Unix seconds.
             interval_advice: Describes the scrape interval that is used for an object.
             departures: Terminating and deleted pods, by the UID of the object.
+            leaking: The UIDs of the objects whose in-flight gauge was found to leak in their last pass.
         """
         server = self.plan.dialect.server
         limits = health.Limits(server.stale_after_seconds, self.plan.dialect.memory_stale_after_seconds)
@@ -154,6 +157,7 @@ class Tick:
                 _latency_bounds(metrics, buckets, slow_rows[1 if own else 0]),
                 own.error if own else None,
                 self._missing_pods(key, departures.get(request.uid, NO_DEPARTURES)),
+                request.uid in leaking,
             )
             result[request.uid] = health.observe(
                 view,

@@ -12,7 +12,7 @@ from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.catalog.metrics import NEGATED, OF_CONTAINERS, OF_GATES, Metrics
 from agentscaler.catalog.signals import CATALOGUE
 from agentscaler.core.model.observation import SignalName as S
-from agentscaler.signals.client.capabilities import ALL, Capabilities
+from agentscaler.signals.client.capabilities import ALL, LONG_BYTES, Capabilities
 from agentscaler.signals.client.errors import InvalidOverride, QueryError, TooManyQueries
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query import containers, rules, templates
@@ -147,7 +147,7 @@ def plan(
     refusals = {(overrides, row) for overrides in by_overrides for row in refused}
     probe, *others = [family(metrics, dialect, wanted) for family in templates.FAMILIES]
     quantiles = [templates.quantiles(metrics, dialect, wanted, window) for window in _windows(wanted)]
-    families = [probe, *quantiles, *others]
+    families = [part for items in (probe, *quantiles, *others) for part in _fitting(dialect, items)]
     quick = [_query(0, items) for items in families if items]
     slow = [_query(0, templates.buckets(metrics, dialect, wanted))]
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
@@ -238,7 +238,8 @@ def _own(
     slow = [item for item in _slow(metrics, dialect, wanted) if item.fields & fields]
     for item in (*quick, *slow):
         sources[item.row] = (*sorted(item.needed & fields), *((PRESET,) if item.needed - fields else ()))
-    return Own(scope, fields, metrics, sources), [_query(scope, quick)], [_query(scope, slow)] if slow else []
+    queries = [_query(scope, part) for part in _fitting(dialect, quick)]
+    return Own(scope, fields, metrics, sources), queries, [_query(scope, slow)] if slow else []
 
 
 def _quick(metrics: Metrics, dialect: Dialect, wanted: Wanted) -> list[Item]:
@@ -330,6 +331,19 @@ def _wanted(server: Server, requests: Collection[SignalRequest]) -> tuple[Wanted
 
 def _windows(wanted: Wanted) -> list[int]:
     return sorted({window for _, window in (*wanted.queue_wait, *wanted.latency)})
+
+
+def _fitting(dialect: Dialect, items: list[Item]) -> list[list[Item]]:
+    """Divide the rows of a query, if the server limits its length and they exceed that limit."""
+    if dialect.capabilities.long_queries:
+        return [items]
+    parts: list[list[Item]] = [[]]
+    for item in items:
+        text = dialect.narrowed(_query(0, [*parts[-1], item]).promql, ())
+        if parts[-1] and len(text.encode()) > LONG_BYTES:
+            parts.append([])
+        parts[-1].append(item)
+    return parts
 
 
 def _query(scope: int, items: Iterable[Item]) -> Query:

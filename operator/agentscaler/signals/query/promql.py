@@ -299,6 +299,10 @@ class Dialect:
         """Return the last value of a gauge."""
         return _scaled(metric, _spelled(metric, self.select))
 
+    def earlier(self, metric: Metric, seconds: int) -> str:
+        """Return the value that a gauge had some seconds ago."""
+        return _scaled(metric, _spelled(metric, lambda one: f"{self.select(one)} offset {seconds}s"))
+
     def fresh(self, metric: Metric, within_seconds: float) -> str:
         """Return the last value of a gauge if its sample is recent enough at the evaluation time."""
         young = f"> time() - {within_seconds:g}"

@@ -9,7 +9,7 @@ from typing import Final
 from agentscaler.catalog.metrics import NEGATED, Metric, Metrics
 from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
 from agentscaler.core.model.observation import SignalName as S
-from agentscaler.signals.query import containers, scrapes
+from agentscaler.signals.query import containers, cross_checks, scrapes
 from agentscaler.signals.query.item import BUCKETS, Item, along, quantile_row, window_row
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.scrapes import UP
@@ -99,6 +99,16 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
             least = d.per_pod(d.over("min_over_time", m.in_flight, window))
             items.append(Item(window_row("busy", window), items[0].fields, f"({d.per_object('max', least)} > 0)"))
     return items + single(m, d, _of("waiting"), d.value)
+
+
+def checked_load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
+    """Build the rows for the load, and the row that shows whether its gauge leaks."""
+    return load(m, d, wanted) + (cross_checks.in_flight_floor(m, d) if wanted.ungated_windows else [])
+
+
+def checked_rates(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
+    """Build the rows for the completion rates, and the row that shows whether their counters jump backwards."""
+    return _only("rates")(m, d, wanted) + (cross_checks.jumping_pods(m, d) if wanted.ungated_windows else [])
 
 
 @along
@@ -353,9 +363,9 @@ def buckets(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 FAMILIES: Final[tuple[Family, ...]] = (
     targets,  # First, because it is the probe after a server failure.
-    load,
+    checked_load,
     _only("settings"),
-    _only("rates"),
+    checked_rates,
     errors,
     _only("refusals"),
     cache,

@@ -1,0 +1,176 @@
+"""Compares the signals of an object without a gate with each other, and withdraws the values that are impossible.
+
+A withdrawn signal is Invalid, or Partial if a lower bound is certain. It then neither adds nor removes pods.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from typing import Final
+
+from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
+from agentscaler.core.model.observation import Health, Signal
+from agentscaler.core.model.observation import SignalName as S
+from agentscaler.signals.evaluation.derived import running_work
+from agentscaler.signals.evaluation.readings import Reading
+from agentscaler.signals.query.cross_checks import CHECKED_SECONDS, IN_FLIGHT_FLOOR, JUMPING_PODS
+
+JUMPING_COUNTERS: Final = (
+    "The counters of a pod jump backwards without a restart, so rates, errors and latency are unknown. Several worker "
+    "processes probably answer the scrapes in turn. Run one process in each pod, or enable the exporter's multiprocess "
+    "mode. For Python's prometheus_client, set PROMETHEUS_MULTIPROC_DIR."
+)
+LEAKING_GAUGE: Final = (
+    "For 10 minutes, the gauge of in-flight runs has been far above what the completed runs explain, so the load is "
+    "known only in part. The agent probably fails to lower the gauge after some runs, or some runs never end. Lower it "
+    "on errors and cancellations too, give runs a timeout, or remove spec.signals.overrides.inFlight."
+)
+EARLY_TIMER: Final = (
+    "Runs take milliseconds, although the latency objective allows seconds, so the load is known only in part. The "
+    "exporter probably stops its timer at the headers of a streamed response, or counts only probes. Name a histogram "
+    "of whole runs in spec.signals.overrides.duration and latency, or add spec.gate."
+)
+
+ENOUGH_RUNS: Final = 20
+"""The runs that must have completed in `CHECKED_SECONDS` before their durations refute anything."""
+INSTANT_SECONDS: Final = 0.05
+"""A run that takes fewer seconds has called no model."""
+INSTANT_SHARE: Final = 0.001
+"""Nobody sets a latency objective of which the mean run takes less than this share."""
+LONGEST_MEAN_SECONDS: Final = 120.0
+"""If runs take more seconds on average, many outlast `CHECKED_SECONDS`, so completed ones do not explain a gauge."""
+LEAK_FACTOR: Final = 1.5
+"""A gauge leaks if its lowest value is this many times the mean concurrency. An honest one is below the mean."""
+LEAK_RUNS: Final = 5.0
+"""The runs by which a gauge may exceed that limit. A few long runs are no fault."""
+OPEN_SHARE: Final = 0.2
+"""If the gauge grows by more than this share of the completed runs, the runs are piling up and not leaking."""
+STEADY_SHARE: Final = 0.75
+"""Runs keep completing while the last minute's rate is at least this share of the rate over `CHECKED_SECONDS`."""
+MOSTLY_FAILING: Final = 0.5
+"""Above this error ratio, short durations are those of refusals."""
+
+_KNOWN: Final = {Health.FRESH, Health.PARTIAL}
+_OF_COUNTERS: Final = (
+    S.QUEUE_WAIT,
+    S.LATE_RATIO,
+    S.LATENCY,
+    S.ERROR_RATIO,
+    *(name for name, source in CATALOGUE.items() if source.window and name is not S.CPU_CORES),
+)
+"""The signals that come from the rate of one of the agent's counters."""
+_OF_GAUGES: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, *carried_by("queue_depth"))
+"""The signals that show the load of the process that has answered the scrape."""
+_OF_TIMER: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, S.SERVICE_TIME, *BUSIEST_POD_LOADS)
+"""The signals that omit the part of a run after the exporter's timer has stopped."""
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """What the checks need besides the signals."""
+
+    rows: tuple[Mapping[str, float], Mapping[str, float]]
+    """The rows of the preset's metrics, and those of the overrides."""
+    readings: Mapping[S, Reading]
+    was_leaking: bool
+    """Whether the gauge was found to leak in the last pass."""
+
+    def row(self, name: str, like: S) -> float | None:
+        """Return a row that comes from the same metric as a signal."""
+        return self.rows[self.readings[like].scope].get(name)
+
+
+def withdraw_impossible(signals: dict[S, Signal], evidence: Evidence) -> str:
+    """Replace the signals that cannot be true. Return the cause with its remedy, or "" if all signals agree."""
+    if S.SCRAPE_WAIT not in signals:  # The gate is one process, and times whole runs.
+        return ""
+    if evidence.row(JUMPING_PODS, like=S.REQUEST_RATE_60):
+        _withdraw_counters(signals)
+        return JUMPING_COUNTERS
+    in_flight, durations = evidence.readings[S.IN_FLIGHT], evidence.readings[S.SERVICE_TIME]
+    if in_flight.scope > durations.scope and not signals[S.IN_FLIGHT].derived:
+        return ""  # The user's gauge may count other work than the preset's requests, such as background runs.
+    if _stops_early(signals, evidence):
+        _withdraw_durations(signals)
+        return EARLY_TIMER
+    if _leaks(signals, evidence):
+        _withdraw_gauge(signals)
+        return LEAKING_GAUGE
+    return ""
+
+
+def _stops_early(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
+    """Return whether successful runs are far too short for the latency objective."""
+    seconds = _value(signals, S.SERVICE_TIME)
+    if seconds is None or _value(signals, S.LATENCY) is None:
+        return False
+    target_seconds = evidence.readings[S.LATENCY].target or 0.0
+    is_instant = seconds < min(INSTANT_SECONDS, INSTANT_SHARE * target_seconds)
+    is_failing = (_value(signals, S.ERROR_RATIO) or 0.0) > MOSTLY_FAILING
+    return is_instant and not is_failing and _completed_runs(signals) >= ENOUGH_RUNS
+
+
+def _leaks(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
+    """Return whether the gauge has stayed far above the concurrency that follows from Little's law.
+
+    Without completions, a leak looks like a provider that hangs. So a leak is found only while runs keep completing,
+    and is then assumed until the gauge is explained.
+    """
+    floor = evidence.row(IN_FLIGHT_FLOOR, like=S.IN_FLIGHT)
+    in_flight = _value(signals, S.IN_FLIGHT)
+    if floor is None or in_flight is None:
+        return False
+    seconds = _value(signals, S.SERVICE_TIME) or 0.0
+    recent_rate = _value(signals, S.REQUEST_RATE_60) or 0.0
+    lasting_rate = _value(signals, S.REQUEST_RATE_600) or 0.0
+    explained = max(recent_rate, lasting_rate) * seconds
+    if evidence.was_leaking:
+        return floor > explained + LEAK_RUNS
+    completed = _completed_runs(signals)
+    if completed < ENOUGH_RUNS or not INSTANT_SECONDS <= seconds <= LONGEST_MEAN_SECONDS:
+        return False
+    keeps_completing = recent_rate >= STEADY_SHARE * lasting_rate
+    piles_up = in_flight - floor > explained + OPEN_SHARE * completed
+    # The histogram may omit failed runs, and each of them may have lasted for the whole window.
+    failed = (_value(signals, S.ERROR_RATIO) or 0.0) * completed
+    return keeps_completing and not piles_up and floor > LEAK_FACTOR * explained + LEAK_RUNS + failed
+
+
+def _withdraw_counters(signals: dict[S, Signal]) -> None:
+    why = "the counters of a pod jump backwards"
+    from_counters = [*_OF_COUNTERS, *([S.IN_FLIGHT] if signals[S.IN_FLIGHT].derived else [])]
+    for name in from_counters:
+        if name in signals and signals[name].health not in {Health.EMPTY, Health.ERROR}:
+            signals[name] = Signal(None, Health.INVALID, signals[name].observed_at, why)
+    _mark_as_lower_bounds(signals, _OF_GAUGES, "each scrape shows only one of a pod's processes")
+
+
+def _withdraw_durations(signals: dict[S, Signal]) -> None:
+    why = "the timer seems to stop before the run ends"
+    signals[S.LATENCY] = Signal(None, Health.INVALID, signals[S.LATENCY].observed_at, why)
+    _mark_as_lower_bounds(signals, _OF_TIMER, why)
+
+
+def _withdraw_gauge(signals: dict[S, Signal]) -> None:
+    why = "the gauge leaks"
+    observed_at = signals[S.IN_FLIGHT].observed_at
+    work = running_work(signals)
+    runs = work.value if work is not None else 0.0
+    signals[S.IN_FLIGHT] = Signal(runs, Health.PARTIAL, observed_at, f"{why}; from completed runs", derived=True)
+    signals[S.IN_FLIGHT_MAX] = Signal(None, Health.INVALID, observed_at, why)
+
+
+def _mark_as_lower_bounds(signals: dict[S, Signal], names: Iterable[S], why: str) -> None:
+    for name in names:
+        if _value(signals, name) is not None:
+            signals[name] = replace(signals[name], health=Health.PARTIAL, detail=why)
+
+
+def _completed_runs(signals: Mapping[S, Signal]) -> float:
+    return (_value(signals, S.REQUEST_RATE_600) or 0.0) * CHECKED_SECONDS
+
+
+def _value(signals: Mapping[S, Signal], name: S) -> float | None:
+    signal = signals.get(name)
+    return signal.value if signal is not None and signal.health in _KNOWN else None

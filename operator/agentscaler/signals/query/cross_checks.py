@@ -1,0 +1,79 @@
+"""The rows with which `evaluation.cross_checks` finds impossible metrics. Only objects without a gate need them."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from agentscaler.catalog.metrics import Metric, MetricKind, Metrics, gauge
+from agentscaler.core.model.observation import RATE_SECONDS
+from agentscaler.signals.query.item import Item, along
+from agentscaler.signals.query.promql import Dialect
+from agentscaler.signals.query.scrapes import UP
+
+JUMPING_PODS: Final = "jumpingPods"
+"""Row that exists if a pod's counter of runs has jumped backwards without a restart."""
+IN_FLIGHT_FLOOR: Final = "inFlightFloor"
+"""Row with the runs that the gauges have shown throughout the last `CHECKED_SECONDS`."""
+CHECKED_SECONDS: Final = 600
+"""The seconds that the checks look back. It is the window of the longest rate, which one jump distorts."""
+REPEATED_JUMPS: Final = 3
+"""This many jumps without any sign of a restart are no restarts. The kubelet delays a third restart by 20 s."""
+RESTARTED_SHARE: Final = 0.3
+"""A counter that keeps more than this share of its highest value has not restarted, or lived for three scrapes."""
+FEW_RUNS: Final = 3
+"""A restarted process can complete this many runs before its first scrape, whatever it completed before."""
+_PROCESS_START: Final = gauge("process_start_time_seconds")
+"""The Unix time at which the scraped process started. Most exporters have it."""
+
+
+def jumping_pods(m: Metrics, d: Dialect) -> list[Item]:
+    """Build the row for the pods in which several processes answer the scrapes, each with its own counters.
+
+    `rate` takes each jump backwards for a restart, and counts the whole value after it as new runs. After a true
+    restart that value is small. One jump to a large value is therefore enough, and it is the one that inflates a rate.
+    """
+    alternatives = dict.fromkeys(each.requests for each in m.chain)
+    counters = [each for each in alternatives if each is not None and each.kind is not MetricKind.GAUGE]
+    if not counters:
+        return []
+    resets = _over(d, "resets", counters, CHECKED_SECONDS)
+    histograms = [each for each in counters if each.kind is MetricKind.HISTOGRAM]
+    if histograms:
+        resets = d.either(resets, _over(d, "resets", histograms, CHECKED_SECONDS, suffix=""))
+    outages = d.over("resets", UP, CHECKED_SECONDS)
+    jumps = f"({d.per_pod(resets, within='max')} - {d.per_pod(outages, within='max')})"
+    windows = sorted({d.server.window(int(RATE_SECONDS)), CHECKED_SECONDS})
+    stayed_high = d.per_pod(" or ".join(_stayed_high(d, counters, window) for window in windows), within="max")
+    needed_jumps = f"((0 * {stayed_high} + 1) or (0 * {d.per_pod(outages, within='max')} + {REPEATED_JUMPS}))"
+    pods = f"(({jumps} >= {needed_jumps}) unless {d.per_pod(_restarted(d), within='max')})"
+    return [Item(JUMPING_PODS, frozenset({"requests"}), d.per_object("count", pods))]
+
+
+@along
+def in_flight_floor(m: Metrics, d: Dialect) -> list[Item]:
+    """Build the row for the sum of each gauge's lowest value. Only gauges that exist for the whole window count."""
+    if not m.in_flight or not m.duration:
+        return []
+    lowest = d.lowest(m.in_flight, CHECKED_SECONDS)
+    lasting = f"({lowest} and {d.value(m.in_flight)} and {d.earlier(m.in_flight, CHECKED_SECONDS)})"
+    return [Item(IN_FLIGHT_FLOOR, frozenset({"in_flight"}), d.per_object("sum", d.per_pod(lasting)))]
+
+
+def _stayed_high(d: Dialect, counters: list[Metric], window: int) -> str:
+    """Return the series that have jumped backwards in a window, but not to a value near zero."""
+    lowest = _over(d, "min_over_time", counters, window)
+    highest = _over(d, "max_over_time", counters, window)
+    return f"(({lowest} > {FEW_RUNS} > {RESTARTED_SHARE} * {highest}) and ({_over(d, 'resets', counters, window)} > 0))"
+
+
+def _restarted(d: Dialect) -> str:
+    """Return the targets whose process was replaced in the window. The start times of several processes alternate."""
+    is_young = f"({d.value(_PROCESS_START)} > time() - {CHECKED_SECONDS + d.server.stale_after_seconds:g})"
+    changes = d.over("changes", _PROCESS_START, CHECKED_SECONDS)
+    alternations = d.over("resets", _PROCESS_START, CHECKED_SECONDS)
+    return f"({is_young} and ({changes} > 0) and ({alternations} == 0))"
+
+
+def _over(d: Dialect, function: str, counters: list[Metric], window: int, suffix: str = "_count") -> str:
+    """Apply a range function to the series of all alternative counters. The suffix applies only to histograms."""
+    return f"({' or '.join(d.over(function, each, window, suffix) for each in counters)})"
