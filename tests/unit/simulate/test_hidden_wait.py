@@ -24,7 +24,7 @@ def one_pod(load: Workload, threads: int, timeout: float = inf, *, hides_wait: b
 
 
 def scraped(pod: World, at: float) -> PodSample:
-    pod.advance(at)
+    pod.advance(float(at))  # For an integer, numba would compile the kernel a second time.
     [sample] = pod.view().pod_samples()
     return sample
 
