@@ -34,16 +34,8 @@ class Release:
 
 
 RELEASES: Final = (
-    Release(
-        "0.3.0",
-        "384620d85ccf108edc5f6c55ff9f3f69fe085ef7",
-        {
-            "test_contract.py::test_the_table_and_the_scrape_name_the_same_metrics": (
-                "It forbids new metrics, and 0.4.0 added three. The next test checks that the old ones remain."
-            ),
-        },
-    ),
     Release("0.4.0", "349383e49d412dd924d4f355b8f87ace83872bda"),
+    Release("0.5.0", "001fee956425c4ae79fec4f372fd19d658429e16"),
 )
 
 

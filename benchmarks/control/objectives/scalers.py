@@ -62,6 +62,7 @@ def rows_of(view: View | PodSeries, agent: PlainAgent) -> dict[str, float]:
         rows |= {
             S.CPU_CORES: rate("cpu", RATE_SECONDS),
             S.SERVICE_TIME: rate("duration_sum", 600) / (rate("requests", 600) or nan),
+            S.SERVICE_TIME_120: rate("duration_sum") / (rate("requests") or nan),
             ERROR_ROW: rate("errors") / (rate("requests") or nan),
             LATENCY_ROW: histogram_quantile(QUANTILE, successes, BUCKETS[agent.buckets]),
             window_row("latencyCount", WINDOW_SECONDS): (rate("requests") - rate("errors")) * WINDOW_SECONDS,

@@ -174,6 +174,7 @@ CATALOGUE: Final[Mapping[S, Source]] = {
         about="mean of `scrape_duration_seconds` over `W`, less each pod's quickest scrape of 600 s; without a gate "
         "only",
     ),
+    S.SERVICE_TIME_120: Source("seconds", window=120, about="without a gate only: `serviceTime`"),
     S.BUSIEST_POD_LOAD_60: Source("runs", window=60, about=_BUSIEST_POD),
     S.BUSIEST_POD_LOAD_300: Source("runs", window=300, about=_BUSIEST_POD),
     S.EXTERNAL_DEMAND: Source(

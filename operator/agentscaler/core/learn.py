@@ -7,7 +7,7 @@ from typing import Any
 
 from agentscaler.core.constraints.modes import requested_replicas, track_replica_requests
 from agentscaler.core.estimators.concurrency.bottleneck import learn_backlog
-from agentscaler.core.estimators.concurrency.capacity import learn_capacity, remember_runs
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, learn_capacity, remember_runs
 from agentscaler.core.estimators.concurrency.cohorts import gather_cohort
 from agentscaler.core.estimators.demand import queue, sleep
 from agentscaler.core.estimators.demand.load import measure_work
@@ -16,7 +16,10 @@ from agentscaler.core.estimators.memory.fit import learn_kills
 from agentscaler.core.estimators.memory.footprint import learn_footprint, watch_growth
 from agentscaler.core.estimators.memory.leak import learn_leak, watch_climb
 from agentscaler.core.estimators.memory.usage import learn_usage
+from agentscaler.core.estimators.own_metrics.peak import learn_peak
+from agentscaler.core.estimators.own_metrics.steps import earned_runs, learn_served_load
 from agentscaler.core.estimators.provider import watch_provider
+from agentscaler.core.estimators.scrapes import watch_timeouts
 from agentscaler.core.estimators.slo.experiment import learn_experiment
 from agentscaler.core.estimators.slo.misses import watch_crashes, watch_misses
 from agentscaler.core.estimators.slo.objectives import count_ended, count_late
@@ -111,6 +114,9 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
 
 def _learn_capacity(ctx: DecisionContext) -> ControllerState:
     capacity = learn_capacity(ctx)
+    if ctx.has_unknown_capacity and capacity.counted is not True:
+        earned = min(earned_runs(ctx.state.served), ctx.policy.workers.usual_max)
+        capacity = replace(capacity, assumed_concurrency=earned if earned > DEFAULT_WORKERS else None)
     return replace(ctx.state, capacity=capacity, recent_runs=remember_runs(ctx, capacity))
 
 
@@ -137,6 +143,9 @@ UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
     ("crashed_at", watch_crashes),
     ("misses", watch_misses),
     ("", learn_experiment),
+    ("peak", learn_peak),
+    ("served", learn_served_load),
+    ("scrape_timeouts", watch_timeouts),
     ("", note_needs),
 )
 """Each estimator with the field of the state that it returns. A step without a field returns the whole state.

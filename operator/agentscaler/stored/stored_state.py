@@ -20,7 +20,7 @@ MAX_CHANGES: Final = 40
 """The number of replica changes that are stored. Older ones are merged into the oldest stored change."""
 _REQUEST_FIELDS: Final = ("manual_replicas", "manual_takes_precedence", "open_order", "stopped")
 """The fields that detect a new replica request. If they are stale, a restart repeats a request or misses one."""
-_LEARNING: Final = ("learned", "usage", "capacity", "pod_limit", "leak", "experiment")
+_LEARNING: Final = ("learned", "usage", "capacity", "pod_limit", "leak", "experiment", "peak", "served")
 """The stored parts that take long to measure again."""
 _OPEN_SLOTS: Final = 1.3
 """The ratio of workers to the runs that version 1 sized a pod for."""

@@ -44,7 +44,7 @@ def test_pluralized_uses_the_nearest_number() -> None:
 
 @pytest.mark.parametrize("cause", [cause for cause in Cause if cause is not Cause.MODE])
 def test_constraint_messages_are_singular_for_one(cause: Cause) -> None:
-    words = dict.fromkeys(("names", "problem", "kind", "pod", "work"), "x") | {"risk": "interrupts 1 run(s)"}
+    words = dict.fromkeys(("names", "problem", "kind", "pod", "work", "harm"), "x") | {"risk": "interrupts 1 run(s)"}
     limit = Limit(cause, 1, 1, numbers=dict.fromkeys(NUMBERS, 1) | words)
     for text in (limit.why, limit.condition):
         assert "(s)" not in text

@@ -36,6 +36,15 @@ class Cause(Enum):
         Reason.CONSOLIDATING,
         "pods are sized for {runs} concurrent run(s), because they do not export the cohort counters",
     )
+    SMALL_STEPS = (
+        Reason.CONSOLIDATING,
+        "the capacity of a pod is unknown, so scale-in proceeds in small steps and now stops at {min} replica(s)",
+    )
+    UNDONE_STEP = Reason.CAPACITY_TRIAL, "{harm} since the last scale-in, so the service returns to {min} replica(s)"
+    SCRAPE_TIMEOUTS = (
+        Reason.CAPACITY_TRIAL,
+        "most scrapes time out, as they do when runs wait for a thread, so the operator tests {min} replica(s)",
+    )
     PENDING_PODS = Reason.DEMAND, "the load no longer needs the pods that are still Pending"
     FAILING_PROVIDER = (
         Reason.HOLDING_DEPENDENCY,

@@ -13,7 +13,7 @@ from typing import NamedTuple
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import window
-from agentscaler.core.estimators import provider
+from agentscaler.core.estimators import provider, scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, most_workers, worker_cap
 from agentscaler.core.estimators.demand import background, queue, sleep
@@ -22,6 +22,7 @@ from agentscaler.core.estimators.demand.routing import reached_replicas
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.fit import fit, is_memory_fixed
 from agentscaler.core.estimators.memory.leak import fit_of_kept_pod, restorable_workers
+from agentscaler.core.estimators.own_metrics import steps
 from agentscaler.core.estimators.removal.drain import (
     cut_runs,
     drainable_pods,
@@ -84,6 +85,20 @@ def _no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iter
 def _started_replicas(ctx: DecisionContext) -> int:
     """Return the replicas to keep so that no started pod is removed."""
     return ctx.target.replicas - (0 if ctx.target.ignores_readiness else unstarted_replicas(ctx))
+
+
+def unknown_capacity(ctx: DecisionContext) -> Iterator[Limit]:
+    """Scale in by small steps if only the agent's own metrics show its capacity, and undo a step that does harm."""
+    if fewest := steps.fewest_replicas(ctx):
+        yield Limit(Cause.SMALL_STEPS, min=fewest)
+    if step := steps.undone_step(ctx):
+        yield Limit(Cause.UNDONE_STEP, min=step.replicas_before, numbers={"harm": step.harm})
+
+
+def scrape_timeouts(ctx: DecisionContext) -> Iterator[Limit]:
+    """Add pods while most scrapes time out. The load is then unknown, so nothing else would add any."""
+    if replicas := scrapes.trial_replicas(ctx):
+        yield Limit(Cause.SCRAPE_TIMEOUTS, min=replicas)
 
 
 def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
@@ -324,6 +339,7 @@ def bounds(ctx: DecisionContext) -> Iterator[Limit]:
 
 _SIZES = (SettingName.REPLICAS, SettingName.WORKERS, SettingName.CACHE)
 GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
+    unknown_capacity,
     failures,
     useless_pods,
     new_pods,
@@ -333,6 +349,7 @@ GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     running_jobs,
     unknown,
     killed_pods,
+    scrape_timeouts,
     missing_pods,
     behavior,
     state,

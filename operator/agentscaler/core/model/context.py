@@ -124,6 +124,15 @@ class DecisionContext:
         return signal.value is not None or is_unread or is_set
 
     @property
+    def has_unknown_capacity(self) -> bool:
+        """Whether only the agent's own metrics say how many runs a pod can serve.
+
+        The pods then export no cohort counters and no worker limit, and the user has not set `workers.initial`.
+        """
+        is_stated = self.policy.workers.initial is not None or self.policy.replicas.queue is not None
+        return not (self.state.capacity.counted or is_stated or self.has_worker_limit)
+
+    @property
     def limits_runs(self) -> bool:
         """Whether the operator can lower the runs that a pod admits."""
         return self.policy.workers.mode is Mode.AUTO and self.has_worker_limit

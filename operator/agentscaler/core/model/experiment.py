@@ -54,6 +54,8 @@ class Attempt:
     run_seconds: float = 0.0
     """The mean run time before the step."""
     is_applied: bool = False
+    wait_seconds: float = 0.0
+    """The wait that the agent's own metrics did not show before the step."""
 
 
 @dataclass(frozen=True)
@@ -62,6 +64,17 @@ class Pause:
 
     at: float = 0.0
     seconds: float = 0.0
+
+
+@dataclass(frozen=True)
+class UsualLoad:
+    """The means of a recent time in which the latency and error objectives were met."""
+
+    rate_per_pod: float
+    """The runs per second that one pod completed."""
+    run_seconds: float
+    met_seconds: float
+    """The length of that time."""
 
 
 @dataclass(frozen=True)
@@ -85,6 +98,12 @@ class Experiment:
     fewer: Pause = Pause()
     subject: str = ""
     """The version of the pods and the targets to which the tests and the pauses apply."""
+    began_with: float = 0.0
+    """The pods per run per second before the step that did not help; 0 if `futile` is."""
+    usual: UsualLoad | None = None
+    before_miss: UsualLoad | None = None
+    """`usual` as it was when pods were first added. The service returns to it when run times and errors do."""
 
 
+NO_PAUSE = Pause()
 UNTESTED = Experiment()

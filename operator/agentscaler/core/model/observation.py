@@ -101,6 +101,7 @@ class SignalName(StrEnum):
     TARGETS = "targets"
     TARGETS_TIMED_OUT = "targetsTimedOut"
     SCRAPE_WAIT = "scrapeWait"
+    SERVICE_TIME_120 = "serviceTime120"
     BUSIEST_POD_LOAD_60 = "busiestPodLoad60"
     BUSIEST_POD_LOAD_300 = "busiestPodLoad300"
 

@@ -8,6 +8,7 @@ from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.experiment import UNTESTED, Experiment, Miss
 from agentscaler.core.model.leak import NO_CLIMB, Climb, Leak, Replacement
 from agentscaler.core.model.open_calls import NO_CALLS, Knee
+from agentscaler.core.model.own_metrics import NO_PEAK, NOTHING_SERVED, Peak, ScrapeTimeouts, ServedLoad
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.usage import UNMEASURED, Usage
 from agentscaler.core.model.values import replace
@@ -309,6 +310,9 @@ class ControllerState:
     replacement: Replacement | None = None
     usage: Usage = UNMEASURED
     capacity: Capacity = Capacity()
+    peak: Peak = NO_PEAK
+    served: ServedLoad = NOTHING_SERVED
+    scrape_timeouts: ScrapeTimeouts | None = None
     latency_limit: LatencyLimit | None = None
     misses: tuple[Miss, ...] = ()
     experiment: Experiment = UNTESTED

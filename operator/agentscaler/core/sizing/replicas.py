@@ -29,6 +29,8 @@ from agentscaler.core.estimators.demand import background, queue, sleep
 from agentscaler.core.estimators.demand.routing import safe_concurrency
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.footprint import GROWN_FACTOR, grown_run_bytes
+from agentscaler.core.estimators.own_metrics import peak as pod_peak
+from agentscaler.core.estimators.own_metrics import steps
 from agentscaler.core.estimators.slo import experiment
 from agentscaler.core.estimators.slo.objectives import CAUTION, caution
 from agentscaler.core.estimators.startup import is_rollout_stalled, starting_pods
@@ -96,6 +98,8 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         reason = Reason.DEMAND
     if (for_objectives := _objective_replicas(ctx)) > need:
         need, (reason, why) = for_objectives, _explain_objective(ctx, for_objectives)
+    if (for_evidence := _unknown_capacity_replicas(ctx)) > need:
+        need, reason, why = for_evidence, Reason.DEMAND, _explain_unknown_capacity(ctx, for_evidence)
     if (for_pile_up := bottleneck.pile_up_replicas(ctx)) > need:
         need, reason = for_pile_up, Reason.DEMAND
         why = f"runs take far longer than usual, so the operator tests whether {counted(need, 'replica')} help"
@@ -110,7 +114,7 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     fits = (
         min_slots * growth <= each * current
         and work.ahead <= workers * current
-        and max(external, for_objectives, for_pile_up, proven) <= current
+        and max(external, for_objectives, for_evidence, for_pile_up, proven) <= current
     )
     if fits and current and policy.behavior is None:
         limits.append(Limit(Cause.STILL_FITS, max=current))
@@ -240,6 +244,20 @@ def _explain_objective(ctx: DecisionContext, replicas: int) -> tuple[Reason, str
     return reason, f"the operator tests whether the {state.objective} objective needs more than {needed}"
 
 
+def _unknown_capacity_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that keep the load per pod near what pods have shown that they can serve, or 0."""
+    return min(max(pod_peak.replicas(ctx), steps.replicas_for_growth(ctx)), REPLICA_COUNT_BOUND)
+
+
+def _explain_unknown_capacity(ctx: DecisionContext, replicas: int) -> str:
+    needed = counted(replicas, "replica")
+    if pod_peak.replicas(ctx) < replicas:
+        return f"with fewer than {needed}, each would get far more load than a pod has served so far"
+    held = counted(round(ctx.state.peak.runs), "concurrent run")
+    planned = pod_peak.planned_runs(ctx)
+    return f"no pod was seen to hold more than {held}, so the load needs {needed} with a mean of {planned:.1f} each"
+
+
 def _with_reserve(ctx: DecisionContext, work: Work) -> float:
     has_queue = SignalName.QUEUE_DEPTH in ctx.observation.signals
     reserve = RESERVE * _headroom_factor(ctx) if has_queue else RESERVE_WITHOUT_QUEUE
@@ -358,7 +376,8 @@ def note_needs(ctx: DecisionContext) -> ControllerState:
     """Record what the load needs now, for the stabilization windows. Consecutive equal values are merged."""
     state, work, longest = ctx.state, ctx.work, max(RECENT_SECONDS, *_windows(ctx))
     if work is not None:
-        size, required_slots = max(_external_replicas(ctx) or 0, _objective_replicas(ctx)), slots(ctx, work)
+        size = max(_external_replicas(ctx) or 0, _objective_replicas(ctx))
+        required_slots = slots(ctx, work)
     elif ctx.knowledge is Knowledge.EXTERNAL:
         size = _external_replicas(ctx) or 0
         required_slots = float(size * planned_runs(ctx, ctx.current.workers))

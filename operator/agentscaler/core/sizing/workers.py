@@ -92,7 +92,8 @@ def lasting_workers(ctx: DecisionContext, workers: int | None) -> int:
 def _reported_workers(ctx: DecisionContext, workers: int | None) -> int:
     policy, reported = ctx.policy.workers, ctx.value(SignalName.WORKER_LIMIT)
     fixed = policy.mode is Mode.OFF or (policy.mode is Mode.RECOMMEND and ctx.policy.replicas.mode is Mode.AUTO)
-    found = (None if fixed else workers) or ctx.applied_workers or policy.initial or DEFAULT_WORKERS
+    unstated = trusted_runs(ctx) if ctx.has_unknown_capacity else DEFAULT_WORKERS
+    found = (None if fixed else workers) or ctx.applied_workers or policy.initial or unstated
     return max(min(found, int(reported or found)), 1)
 
 

@@ -62,7 +62,7 @@ _OF_COUNTERS: Final = (
 """The signals that come from the rate of one of the agent's counters."""
 _OF_GAUGES: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, *carried_by("queue_depth"))
 """The signals that show the load of the process that has answered the scrape."""
-_OF_TIMER: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, S.SERVICE_TIME, *BUSIEST_POD_LOADS)
+_OF_TIMER: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, S.SERVICE_TIME, S.SERVICE_TIME_120, *BUSIEST_POD_LOADS)
 """The signals that omit the part of a run after the exporter's timer has stopped."""
 
 

@@ -11,12 +11,15 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
-from agentscaler.catalog.signals import QUEUE_SIGNALS
+from agentscaler.catalog.signals import CATALOGUE, QUEUE_SIGNALS
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.signals.evaluation.readings import Reading
 from agentscaler.signals.query.templates import ANSWERING, BACKGROUND, REQUEST_RATES
 
 _KNOWN: Final = {Health.FRESH, Health.PARTIAL}
+RECENT_SECONDS: Final = CATALOGUE[SignalName.SERVICE_TIME_120].window
+ENOUGH_RECENT_RUNS: Final = 20
+"""The mean duration of this many runs is off by about a seventh."""
 SESSION_RUNS: Final = 1e6
 """What a live session counts as, in runs. A drain finishes the runs of a pod, but its sessions end with it."""
 
@@ -53,7 +56,19 @@ def running_work(signals: Mapping[SignalName, Signal]) -> Signal | None:
         return None
     worse = rate if rate.health is Health.PARTIAL else took
     detail = f"derived: completion rate over {window} s times mean run duration"
-    return Signal(rate.value * took.value, worse.health, worse.observed_at, detail, derived=True)
+    seconds = _recent_seconds(signals, took.value) or took.value
+    return Signal(rate.value * seconds, worse.health, worse.observed_at, detail, derived=True)
+
+
+def _recent_seconds(signals: Mapping[SignalName, Signal], usual_seconds: float) -> float | None:
+    """Return the mean duration of the last two minutes, if their runs are a fair sample.
+
+    The mean over ten minutes would hide runs that begin to pile up, and would keep pods long after they have ended.
+    """
+    recent, rate = signals.get(SignalName.SERVICE_TIME_120), signals.get(SignalName.REQUEST_RATE_120)
+    if recent is None or rate is None or recent.health not in _KNOWN or usual_seconds > RECENT_SECONDS:
+        return None
+    return recent.value if (rate.value or 0.0) * RECENT_SECONDS >= ENOUGH_RECENT_RUNS else None
 
 
 def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict[str, float]:

@@ -232,7 +232,7 @@ def _without_gate(place: _Place, window: int) -> list[Reading]:
     return [
         Reading(S.TARGETS_TIMED_OUT, S.TARGETS_TIMED_OUT, 0, Assessment.TARGETS),
         Reading(S.SCRAPE_WAIT, window_row(S.SCRAPE_WAIT, window), 0, Assessment.TARGETS),
-        *(place.read(name, name.value) for name in BUSIEST_POD_LOADS),
+        *(place.read(name, name.value) for name in (S.SERVICE_TIME_120, *BUSIEST_POD_LOADS)),
     ]
 
 

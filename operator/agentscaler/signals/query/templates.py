@@ -237,21 +237,26 @@ def cache(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 
 
 @along
-def service(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
+def service(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """Build the rows for the mean duration of a run, excluding its queue wait."""
-    window, fields = _window(d, S.SERVICE_TIME), {"duration"}
+    recent = _service_time(m, d, S.SERVICE_TIME_120) if wanted.ungated_windows else []
+    return _service_time(m, d, S.SERVICE_TIME) + recent
+
+
+def _service_time(m: Metrics, d: Dialect, name: S) -> list[Item]:
+    window, fields = _window(d, name), {"duration"}
     if not m.duration:
         if not m.mean_duration:
             return []
         mean = d.per_object("avg", d.per_pod(d.rate(m.mean_duration, window), within="avg"))
-        return [Item(S.SERVICE_TIME, frozenset(fields), mean)]
+        return [Item(name, frozenset(fields), mean)]
     total = d.per_object("sum", d.per_pod(d.histogram_part(m.duration, "sum", window)))
     if m.queue_wait:
         fields.add("queue_wait")
         waits = d.per_object("sum", d.per_pod(d.histogram_part(m.queue_wait, "sum", window)))
         total = f"(({total} - {waits}) or {total})"
     runs = d.per_object("sum", d.per_pod(d.histogram_part(m.duration, "count", window)))
-    return [Item(S.SERVICE_TIME, frozenset(fields), f"({total} / ({runs} > 0))", frozenset({"queue_wait"}))]
+    return [Item(name, frozenset(fields), f"({total} / ({runs} > 0))", frozenset({"queue_wait"}))]
 
 
 @along

@@ -19,11 +19,12 @@ from collections.abc import Iterable
 from math import inf, sqrt
 from statistics import fmean
 
-from agentscaler.core.estimators import provider
+from agentscaler.core.estimators import provider, scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
-from agentscaler.core.estimators.slo import latency, misses
+from agentscaler.core.estimators.slo import latency, misses, pauses, usual
+from agentscaler.core.estimators.slo.means import mean_load
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.experiment import Attempt, Experiment, Measurement, Objective, Pause
+from agentscaler.core.model.experiment import Attempt, Experiment, Measurement, Objective, Pause, UsualLoad
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import LASTING_SECONDS, RECENT_SECONDS, ControllerState
 from agentscaler.core.model.values import replace
@@ -36,7 +37,6 @@ NEAR = {Objective.ERROR_RATE: 3.0, Objective.LATENCY: 1.3}
 LASTING_WINDOWS, EFFECT_WINDOWS, PROBATION_WINDOWS = 1.5, 3.0, 6.0
 """In metrics windows: how long a miss has to last, which one short incident does not; how long a step has to show its
 effect, while old pods work off their runs; and how long the miss has to stay away before added pods are kept."""
-PAUSE_WINDOWS, PAUSE_GROWTH, MAX_PAUSE_SECONDS = 30.0, 3.0, 6 * 3600.0
 MIN_EFFECT = {Objective.ERROR_RATE: 1.4, Objective.LATENCY: 1.2}
 """Smaller factors in the odds of a failure, or in latency, are drift, however many runs show them."""
 MIN_CONCURRENCY = 0.25
@@ -74,21 +74,29 @@ def is_futile(ctx: DecisionContext, objective: Objective) -> bool:
     return state.futile > 0 and _of(state.tested, objective) is not None
 
 
+def replicas_before_futile_test(ctx: DecisionContext) -> int:
+    """Return the replicas to which the last test returns if it did not help, at the current rate of runs, or 0."""
+    return round(ctx.state.experiment.began_with * misses.run_rate(ctx))
+
+
 def learn_experiment(ctx: DecisionContext) -> ControllerState:
     """Measure, and then judge the open step or start one. Nothing changes while the load is unknown."""
     state, rate = ctx.state.experiment, misses.run_rate(ctx)
-    if ctx.work is None or not ctx.work.certain or not rate:
+    # Scrapes that time out are a sign of the very waiting that pods may cure.
+    if ctx.work is None or not (ctx.work.certain or scrapes.timed_out_pods(ctx)) or not rate:
         return ctx.state
     if (limit := ctx.state.latency_limit) and limit.concurrency > 0:
         state = replace(state, pods_per_rate=_running(ctx) / limit.concurrency / rate)
     ctx = _with(ctx, _settled(ctx, _for_subject(ctx, state)))
-    state = ctx.state.experiment
+    state = replace(ctx.state.experiment, usual=usual.learn_usual(ctx, ctx.state.experiment.usual))
     if state.pods_per_rate:
         windows = [each for name in OBJECTIVES if name in misses.targets(ctx) and (each := misses.measure(ctx, name))]
         means = tuple(misses.merged(ctx, _of(state.measured, each.objective), each) for each in windows)
         if not _of(means, state.objective):
             return ctx.state
         state = replace(state, measured=means)
+    if state.before_miss is not None and usual.has_returned(ctx, state.before_miss):
+        return _with(ctx, _return_to_usual(ctx, state, state.before_miss)).state
     if state.attempt is None:
         return _with(ctx, _start(ctx, state)).state
     judge = _await_pods if not state.attempt.is_applied else _judge_more if state.attempt.adds else _judge_fewer
@@ -120,12 +128,14 @@ def _settled(ctx: DecisionContext, state: Experiment) -> Experiment:
 
 def _start(ctx: DecisionContext, state: Experiment) -> Experiment:
     lasting = _lasting(ctx)
-    is_due = _is_over(ctx, state.more) or (not state.futile and all(_is_near(ctx, state, each) for each in lasting))
+    is_due = pauses.is_over(ctx, state.more) or (
+        not state.futile and all(_is_near(ctx, state, each) for each in lasting)
+    )
     is_new = any((was := _of(state.tested, each.objective)) is None or _is_worse(each, was) for each in lasting)
     # Pods that did not help may not have left yet, because of long runs or a scaling policy.
     if lasting and (is_new or (is_due and SMALL_STEP * lasting[0].pods_per_rate < (state.futile or inf))):
         return _add(ctx, state, lasting)
-    if _is_over(ctx, state.fewer) and misses.is_settled(ctx, EFFECT_WINDOWS):
+    if pauses.is_over(ctx, state.fewer) and misses.is_settled(ctx, EFFECT_WINDOWS):
         return _remove(ctx, state)
     return state
 
@@ -138,7 +148,21 @@ def _add(ctx: DecisionContext, state: Experiment, lasting: tuple[Measurement, ..
     if min(round(wanted), ctx.policy.replicas.max) <= ctx.current.replicas or ctx.policy.state_in_memory:
         return state
     attempt = Attempt(ctx.now, True, state.pods_per_rate, lasting, ctx.amount(SignalName.SERVICE_TIME))
-    return replace(_moved(ctx, state, wanted / rate, attempt), objective=lasting[0].objective, futile=0.0)
+    attempt = replace(attempt, wait_seconds=misses.hidden_wait_seconds(ctx))
+    if state.before_miss is None and state.usual is not None and usual.is_established(ctx, state.usual):
+        state = replace(state, before_miss=state.usual, usual=None)
+    moved = _moved(ctx, state, wanted / rate, attempt)
+    return replace(moved, objective=lasting[0].objective, futile=0.0, began_with=0.0)
+
+
+def _return_to_usual(ctx: DecisionContext, state: Experiment, before_miss: UsualLoad) -> Experiment:
+    """Go back in one step to the load per pod from before an incident. That step is judged like any other removal."""
+    state = replace(state, before_miss=None, usual=before_miss)
+    pods_per_rate = 1.0 / before_miss.rate_per_pod
+    if state.pods_per_rate <= pods_per_rate:
+        return state
+    attempt = Attempt(ctx.now, False, state.pods_per_rate, state.measured)
+    return _moved(ctx, state, pods_per_rate, attempt)
 
 
 def _remove(ctx: DecisionContext, state: Experiment) -> Experiment:
@@ -173,8 +197,11 @@ def _judge_more(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Ex
         return state
     worst = sorted((*state.tested, *attempt.before, *lasting), key=lambda each: each.value)
     tested = tuple({each.objective: each for each in worst}.values())
-    state = replace(state, attempt=None, tested=tested, more=_longer(ctx, state.more), fewer=Pause())
-    return state if helps else replace(_moved(ctx, state, attempt.previous), futile=state.measured[0].pods_per_rate)
+    state = replace(state, attempt=None, tested=tested, more=pauses.longer(ctx, state.more), fewer=Pause())
+    if helps:
+        return state
+    taken_back = _moved(ctx, state, attempt.previous)
+    return replace(taken_back, futile=state.measured[0].pods_per_rate, began_with=attempt.before[0].pods_per_rate)
 
 
 def _judge_fewer(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Experiment:
@@ -182,7 +209,7 @@ def _judge_fewer(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> E
     for now in state.measured:
         before, target = _of(attempt.before, now.objective) or now, targets[now.objective]
         if now.value > target and (_is_worse(now, before) or (is_over and before.value <= target)):
-            return replace(_moved(ctx, state, attempt.previous), fewer=_longer(ctx, state.fewer))
+            return replace(_moved(ctx, state, attempt.previous), fewer=pauses.longer(ctx, state.fewer))
     if not is_over:
         return state
     fewer = _remove(ctx, state)
@@ -213,8 +240,9 @@ def _has_shrunk(ctx: DecisionContext, attempt: Attempt, now: Measurement) -> boo
         return False
     # A quantile hardly moves in a wide bucket, and not at all above the last one. The mean is exact.
     is_faster = 0 < SMALL_STEP * ctx.amount(SignalName.SERVICE_TIME) < attempt.run_seconds
+    waits_less = STEP * misses.hidden_wait_seconds(ctx) < attempt.wait_seconds
     is_met = now.value <= misses.targets(ctx)[now.objective]
-    return is_met or _is_worse(before, now) or (now.objective is Objective.LATENCY and is_faster)
+    return is_met or _is_worse(before, now) or (now.objective is Objective.LATENCY and (is_faster or waits_less))
 
 
 def _is_familiar(state: Experiment, miss: Measurement) -> bool:
@@ -234,17 +262,6 @@ def _is_worse(one: Measurement, other: Measurement) -> bool:
     return high > MIN_EFFECT.get(one.objective, 1.0) * low and misses.exceeds(one, other)
 
 
-def _is_over(ctx: DecisionContext, pause: Pause) -> bool:
-    return not 0 <= ctx.now - pause.at < pause.seconds
-
-
-def _longer(ctx: DecisionContext, last: Pause) -> Pause:
-    """Return the next pause. After a long time without a test, it is the shortest again."""
-    is_repeated = ctx.now - last.at < PAUSE_GROWTH * last.seconds
-    seconds = PAUSE_GROWTH * last.seconds if is_repeated else PAUSE_WINDOWS * ctx.policy.window_seconds
-    return Pause(ctx.now, min(seconds, MAX_PAUSE_SECONDS))
-
-
 def _of(measurements: Iterable[Measurement], objective: Objective) -> Measurement | None:
     return next((each for each in measurements if each.objective is objective), None)
 
@@ -254,4 +271,5 @@ def _running(ctx: DecisionContext) -> float:
 
 
 def _most_useful(ctx: DecisionContext) -> float:
-    return _running(ctx) / MIN_CONCURRENCY
+    running = mean_load(ctx) if ctx.has_unknown_capacity else _running(ctx)
+    return running / MIN_CONCURRENCY

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from math import asin, exp, inf, log, sqrt
+from math import asin, exp, hypot, inf, log, sqrt
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.context import DecisionContext
@@ -24,6 +24,12 @@ QUANTILE_NOISE = 1.2
 """A high quantile of n run times is off by about this share, divided by the square root of n."""
 MIN_RUNS = 10.0
 """Fewer runs show no miss."""
+CALM_RUNS = 20.0
+"""At a low rate of runs, a miss of the error objective ends only after this many runs without a failure."""
+HIDDEN_WAIT_SHARE = 0.02
+"""A mean scrape wait below this share of the latency target is the noise of scrapes, and no part of the latency."""
+USUAL_QUANTILE_FACTOR = 2.0
+"""A high quantile of run times is about this multiple of their mean. It stands in for one that buckets do not show."""
 RISE_WINDOWS = 3.0
 """A miss that keeps growing is measured again at most once in this many metrics windows."""
 CALM_WINDOWS = 2.0
@@ -55,9 +61,9 @@ def missed(ctx: DecisionContext) -> tuple[Objective, ...]:
 @last_result
 def run_rate(ctx: DecisionContext) -> float:
     """Return the runs per second over five minutes, as far as the shorter and noisier rates agree."""
-    rate = ctx.value(SignalName.REQUEST_RATE_300)
+    rate = ctx.observation.at_least(SignalName.REQUEST_RATE_300)
     for name, seconds, sigmas in _SHORTER_RATES:
-        if (recent := ctx.value(name)) is not None:
+        if (recent := ctx.observation.at_least(name)) is not None:
             noise = sigmas * sqrt(max(recent, rate or 0.0, 0.0) / seconds)
             rate = min(max(rate or recent, recent - noise), recent + noise)
     return max(rate or 0.0, 0.0)
@@ -68,11 +74,43 @@ def measure(ctx: DecisionContext, objective: Objective) -> Measurement | None:
     value, rate = ctx.value(SIGNALS[objective]), run_rate(ctx)
     if objective is Objective.LATENCY and _is_in_bucket_of_target(ctx):
         value = targets(ctx).get(objective)
+    if objective is Objective.LATENCY and hidden_wait_seconds(ctx):
+        value = _with_hidden_wait(ctx) or value
     if objective is Objective.MEMORY and was_killed(ctx):  # scrapes rarely catch the peak that kills a pod
         value = float(ctx.target.memory_limit_bytes or 0)
     if value is None:
         return None
     return Measurement(objective, value, rate * ctx.policy.window_seconds, ctx.serving_pods / rate if rate else 0.0)
+
+
+def hidden_wait_seconds(ctx: DecisionContext) -> float:
+    """Return the mean wait before the agent's own timer starts, or 0 if it does not matter for the latency objective.
+
+    A scrape on the agent's port waits in the same queue as a run.
+    """
+    objective, wait = ctx.policy.objectives.latency, ctx.amount(SignalName.SCRAPE_WAIT)
+    if objective is None or ctx.state.capacity.counted:
+        return 0.0
+    return wait if wait >= HIDDEN_WAIT_SHARE * objective.target_seconds else 0.0
+
+
+def _with_hidden_wait(ctx: DecisionContext) -> float | None:
+    """Return the latency quantile that clients see, or None if the agent's timer shows nothing.
+
+    Waits vary widely, so their quantile is several times their mean. The slowest runs are rarely also those that waited
+    longest, so the two excesses over the mean add like independent errors. For example, runs with a mean of 10 s and a
+    p95 of 20 s that wait 3 s on average have a p95 of 10 + 3 + hypot(10, 9) = 26 s.
+    """
+    objective, wait = ctx.policy.objectives.latency, hidden_wait_seconds(ctx)
+    # A pod whose scrape has timed out makes these signals Partial.
+    mean_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME)
+    if objective is None or not mean_seconds:
+        return None
+    unresolved_seconds = min(USUAL_QUANTILE_FACTOR * mean_seconds, objective.target_seconds)
+    timed_seconds = ctx.observation.at_least(SignalName.LATENCY) or unresolved_seconds
+    mean_seconds = min(mean_seconds, timed_seconds)
+    wait_quantile = -log(max(1.0 - objective.quantile, 1e-6)) * wait
+    return mean_seconds + wait + hypot(timed_seconds - mean_seconds, wait_quantile)
 
 
 def was_killed(ctx: DecisionContext) -> bool:
@@ -133,7 +171,7 @@ def watch_misses(ctx: DecisionContext) -> tuple[Miss, ...]:
 def _watch(ctx: DecisionContext, objective: Objective, target: float) -> Miss | None:
     old, window = find(ctx, objective), measure(ctx, objective)
     is_high = window is not None and window.value > target
-    if not is_high and (old is None or not 0 <= ctx.now - old.seen_at < CALM_WINDOWS * ctx.policy.window_seconds):
+    if not is_high and (old is None or not 0 <= ctx.now - old.seen_at < _calm_seconds(ctx, objective)):
         return None
     if window is None:
         return old
@@ -148,9 +186,18 @@ def _watch(ctx: DecisionContext, objective: Objective, target: float) -> Miss | 
     is_new = ctx.now - miss.changed_at <= ctx.policy.window_seconds
     mean = window if is_new else merged(ctx, miss.measured, window)
     may_be_luck = miss.is_clear and is_new and is_settled(ctx)  # one good window, and no step that explains it
-    if mean.value <= target and not may_be_luck:
+    is_too_early = objective is Objective.ERROR_RATE and mean.runs < MIN_RUNS
+    if mean.value <= target and not may_be_luck and not is_too_early:
         return None
     return replace(miss, measured=mean, is_clear=miss.is_clear or is_above(mean, target))
+
+
+def _calm_seconds(ctx: DecisionContext, objective: Objective) -> float:
+    """Return how long a signal has to meet its objective to end a miss."""
+    seconds, rate = CALM_WINDOWS * ctx.policy.window_seconds, ctx.amount(SignalName.REQUEST_RATE_600)
+    if objective is not Objective.ERROR_RATE or rate <= 0:
+        return seconds
+    return max(seconds, min(CALM_RUNS / rate, LASTING_SECONDS))
 
 
 def _scaled(measured: Measurement) -> float:

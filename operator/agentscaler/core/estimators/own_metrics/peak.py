@@ -1,0 +1,115 @@
+"""How many runs may a pod be planned for, if nobody has stated its capacity?
+
+Invariant: a pod is planned for clearly less than the highest concurrency that one was seen to hold.
+
+Runs reach pods at random, so a pod with a mean of 4 runs has 10 now and then, if it can hold them. That peak allows a
+mean of 6.8, which in turn shows a higher peak. A pod with 4 threads never shows more than 4. It is planned for a mean
+of 2.2, and a higher mean adds pods, although its own metrics look healthy.
+"""
+
+from __future__ import annotations
+
+from math import ceil, exp, sqrt
+
+from agentscaler.core.estimators.slo.means import mean_load, run_seconds
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.own_metrics import Peak
+
+PEAK_SIGMAS = 2.5
+"""The highest of many samples is about this many standard deviations above their mean."""
+MARGIN_SHARE = 0.5
+"""The planned mean stays below the peak by this share of the distance that chance puts between the two. With a smaller
+share, runs wait for threads. With a larger one, pods without a limit could not show that they hold more."""
+TOLERANCE = 0.4
+"""Pods are added once the mean has used up this share of the margin, so that noise moves none."""
+ONE_RUN_PEAK = 1.25
+"""A lower peak may be that of a blocking call, which serves one run at a time."""
+ONE_RUN_MEAN = 0.5
+"""Such a pod is planned for at most this mean, because its runs wait long at any higher one."""
+CLEAR_RISE = 1.03
+"""A peak that rises by this factor shows that pods are not at their limit yet."""
+FORGET_SECONDS = 3 * 3600.0
+"""The time constant with which a peak fades, so that one wrong sample does not count for ever."""
+SCRAPE_SECONDS = 15.0
+"""The samples of a rate span about one scrape interval less than its window."""
+RUN_TIME_SQUARES = 1.3
+"""The mean square of typical run times, relative to the square of their mean."""
+
+
+def learn_peak(ctx: DecisionContext) -> Peak:
+    """Raise the peak to the concurrency of the busiest pod. A new version starts without one."""
+    old, version = ctx.state.peak, ctx.target.version or ctx.state.peak.version
+    if not ctx.has_unknown_capacity or ctx.work is None:
+        return old
+    if version != old.version or ctx.target.rolling_out:
+        return Peak(0.0, ctx.now, version)
+    faded = old.runs * exp(-ctx.elapsed / FORGET_SECONDS)
+    # Every pod can hold one run, and the busiest pod holds at least the mean.
+    held = max(_busiest_pod_runs(ctx) or 0.0, mean_load(ctx) / max(ctx.work.pods, ctx.target.replicas, 1.0), 1.0)
+    has_risen = held > CLEAR_RISE * faded
+    return Peak(max(faded, held), ctx.now if has_risen else min(old.rose_at, ctx.now), version)
+
+
+def planned_runs(ctx: DecisionContext) -> float:
+    """Return the mean concurrency that a pod is planned for. It solves mean + sigmas * sqrt(mean) = peak."""
+    peak = ctx.state.peak.runs
+    sigmas = MARGIN_SHARE * PEAK_SIGMAS * _visible_variation(ctx)
+    mean = (sqrt(peak + sigmas * sigmas / 4) - sigmas / 2) ** 2
+    return min(mean, ONE_RUN_MEAN) if peak < ONE_RUN_PEAK else mean
+
+
+def replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that keep the pods clearly below their peak, or 0 if this rule does not apply.
+
+    It adds pods only once the peak has stopped rising.
+    """
+    peak = ctx.state.peak
+    if not ctx.has_unknown_capacity or ctx.work is None or peak.runs < 1:
+        return 0
+    load, current = mean_load(ctx), ctx.current.replicas
+    planned = planned_runs(ctx)
+    needed = ceil(load / planned)
+    is_full = load > current * (planned + TOLERANCE * (peak.runs - planned))
+    # Pods need some time at a higher load to show a higher peak.
+    scaled_in_at = max((change.at for change in ctx.state.changes if change.amount < 0), default=0.0)
+    has_stopped_rising = ctx.now - max(peak.rose_at, scaled_in_at) >= ctx.policy.window_seconds + run_seconds(ctx)
+    is_measured = _busiest_pod_runs(ctx) is not None
+    return needed if is_full and has_stopped_rising and is_measured else min(needed, current)
+
+
+def _visible_variation(ctx: DecisionContext) -> float:
+    """Return the share of a pod's random variation that `_busiest_pod_runs` shows. A gauge shows all of it."""
+    if _has_gauge(ctx):
+        return 1.0
+    shares = _run_shares(ctx).values()
+    return max(0.0, *(sqrt(RUN_TIME_SQUARES * share) - share for share in shares))
+
+
+def _busiest_pod_runs(ctx: DecisionContext) -> float | None:
+    """Return a lower bound of the runs that the busiest pod has just held, or None if it is unknown.
+
+    Without a gauge, only means over a window are known. A run adds its whole duration to the window in which it ends.
+    Runs that began before the window can therefore lift the mean above the pod's limit, so their share is taken off.
+    """
+    if _has_gauge(ctx):
+        return ctx.observation.at_least(SignalName.IN_FLIGHT_MAX)
+    bounds = [
+        mean - PEAK_SIGMAS * run_share * sqrt(max(mean, 0.0))
+        for signal, run_share in _run_shares(ctx).items()
+        if (mean := ctx.observation.at_least(signal)) is not None
+    ]
+    return max(bounds, default=None)
+
+
+def _run_shares(ctx: DecisionContext) -> dict[SignalName, float]:
+    """Return the mean run time as a share of the window of each signal."""
+    seconds = max(run_seconds(ctx), 0.0)
+    return {
+        SignalName.BUSIEST_POD_LOAD_60: seconds / (RATE_SECONDS - SCRAPE_SECONDS),
+        SignalName.BUSIEST_POD_LOAD_300: seconds / (300.0 - SCRAPE_SECONDS),
+    }
+
+
+def _has_gauge(ctx: DecisionContext) -> bool:
+    return not ctx.observation.signal(SignalName.IN_FLIGHT).derived

@@ -1,0 +1,104 @@
+"""Do runs wait where the agent's own metrics cannot see it?
+
+An exporter's timer starts when a thread takes the request. A scrape on the agent's port waits in the same queue, and
+Prometheus records how long it takes. When the queue is longer than the scrape timeout, all metrics disappear.
+
+Invariant: scrapes that time out add pods more than once only if that helped, or if readiness probes fail too.
+
+For example, the scrapes of 4 pods time out, so the service gets 6. If the new pods answer until they are overloaded
+too, it gets 12. If a NetworkPolicy blocks Prometheus, they never answer, and the service stays at 6.
+"""
+
+from __future__ import annotations
+
+from math import ceil
+
+from agentscaler.core.estimators.startup import starting_pods
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.own_metrics import ScrapeTimeouts
+from agentscaler.core.model.values import replace
+
+VISIBLE_WAIT_SHARE = 0.1
+"""Runs wait noticeably if the mean wait of a scrape exceeds this share of the run time."""
+LONGEST_WAIT_SECONDS = 10.0
+"""Prometheus' default scrape timeout. Longer waits are recorded as this long, so run times count up to it."""
+MIN_WAIT_SECONDS = 0.05
+"""Scrapes of an idle pod vary by about this much."""
+HARMFUL_WAIT_FACTOR = 3.0
+"""A wait of this multiple of a noticeable one shows that a scale-in has left too few pods."""
+TIMEOUT_WINDOWS = 0.25
+"""Most scrapes have to time out for this many metrics windows, which is three scrapes by default, before each step."""
+FIRST_STEP, STEP = 1.5, 2.0
+"""The factors by which the pods grow before and after it is known that the load causes the timeouts."""
+
+
+def wait_shows(ctx: DecisionContext) -> bool:
+    """Return whether scrapes wait long enough to show that pods are nearly full."""
+    return ctx.amount(SignalName.SCRAPE_WAIT) > _visible_wait_seconds(ctx)
+
+
+def wait_hurts(ctx: DecisionContext) -> bool:
+    """Return whether scrapes wait for a large part of a run time, or a serving pod does not answer in time."""
+    is_long = ctx.amount(SignalName.SCRAPE_WAIT) > HARMFUL_WAIT_FACTOR * _visible_wait_seconds(ctx)
+    return is_long or timed_out_pods(ctx) > 0
+
+
+def timed_out_pods(ctx: DecisionContext) -> float:
+    """Return the serving pods whose last scrape timed out. Pods that start or terminate may well be unreachable."""
+    terminating = max(ctx.amount(SignalName.TARGETS) - ctx.target.replicas, 0.0)
+    return max(ctx.amount(SignalName.TARGETS_TIMED_OUT) - terminating - len(starting_pods(ctx)), 0.0)
+
+
+def most_time_out(ctx: DecisionContext) -> bool:
+    """Return whether the scrapes of more than half of the replicas time out."""
+    return 2 * timed_out_pods(ctx) > ctx.target.replicas > 0
+
+
+def trial_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that are being tested against the timeouts, or 0."""
+    episode = ctx.state.scrape_timeouts
+    return episode.replicas if episode is not None and episode.since is not None else 0
+
+
+def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
+    """Follow an episode of timeouts, and add a step of pods when one is due."""
+    episode = ctx.state.scrape_timeouts
+    serves_requests = not ctx.state.capacity.counted and ctx.policy.replicas.queue is None
+    if episode is None and not (serves_requests and most_time_out(ctx)):
+        return None
+    episode = episode or ScrapeTimeouts(since=None)
+    if ctx.knowledge is Knowledge.KNOWN and ctx.known_for_seconds >= ctx.policy.window_seconds:
+        return None  # from now on, pods can be removed again
+    if ctx.amount(SignalName.TARGETS_UP) > 0:
+        episode = replace(episode, answered_at=ctx.now)
+    if not most_time_out(ctx):
+        return replace(episode, since=None, replicas=min(episode.replicas, ctx.target.replicas))
+    since = ctx.now if episode.since is None else min(episode.since, ctx.now)
+    episode = replace(episode, since=since)
+    return _with_step(ctx, episode) if _has_lasted(ctx, since) and not starting_pods(ctx) else episode
+
+
+def _with_step(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
+    """Return the episode with more pods, unless the last ones made no difference."""
+    is_first = episode.replicas == 0
+    # A blocked network lets no new pod answer, and a slow Prometheus does not stop getting answers all at once.
+    new_pods_filled = not is_first and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
+    is_load = new_pods_filled or _probes_fail(ctx)
+    if not (is_first or is_load) or ctx.policy.state_in_memory:
+        return episode
+    return ScrapeTimeouts(ctx.now, ceil((STEP if is_load else FIRST_STEP) * ctx.target.replicas))
+
+
+def _has_lasted(ctx: DecisionContext, since: float) -> bool:
+    return ctx.now - since >= TIMEOUT_WINDOWS * ctx.policy.window_seconds
+
+
+def _probes_fail(ctx: DecisionContext) -> bool:
+    """Return whether at least half of the pods have lost their readiness."""
+    return 2 * sum(pod.was_ready for pod in ctx.target.pods) >= ctx.target.replicas
+
+
+def _visible_wait_seconds(ctx: DecisionContext) -> float:
+    run_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME) or LONGEST_WAIT_SECONDS
+    return max(VISIBLE_WAIT_SHARE * min(run_seconds, LONGEST_WAIT_SECONDS), MIN_WAIT_SECONDS)

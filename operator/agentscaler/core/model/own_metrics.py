@@ -1,0 +1,72 @@
+"""What is known about the capacity of pods that export only their own metrics, and whose capacity nobody has stated."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from agentscaler.core.model.experiment import NO_PAUSE, Pause
+
+
+@dataclass(frozen=True)
+class Peak:
+    """The highest concurrency that one pod was seen to hold."""
+
+    runs: float = 0.0
+    rose_at: float = 0.0
+    """When it last rose clearly."""
+    version: str = ""
+    """The version of the pods that held it."""
+
+
+@dataclass(frozen=True)
+class GoodPeriod:
+    """A period, still in progress, in which the service has met its objectives with the same pods."""
+
+    since: float
+    lowest_runs_per_pod: float
+    completed_runs: float = 0.0
+
+
+@dataclass(frozen=True)
+class ScaleInStep:
+    """A scale-in to a load per pod that has not been served yet, and the signals just before it."""
+
+    at: float
+    replicas_before: int
+    load: float
+    runs_per_second: float
+    run_seconds: float
+    error_ratio: float
+    harm: str = ""
+    """The sign for which the step was undone; empty while it stands."""
+
+
+@dataclass(frozen=True)
+class ServedLoad:
+    """The load per pod that is known to be harmless, and the progress toward a higher one."""
+
+    runs_per_pod: float = 0.0
+    """The highest mean concurrency at which the service has met its objectives for a whole period."""
+    period: GoodPeriod | None = None
+    may_step: bool = False
+    """Whether the previous period was complete, and nothing has gone wrong since."""
+    step: ScaleInStep | None = None
+    pause: Pause = NO_PAUSE
+    """No step follows an undone step for this long."""
+    version: str = ""
+
+
+@dataclass(frozen=True)
+class ScrapeTimeouts:
+    """An episode in which most scrapes time out, and the test of whether more pods end it."""
+
+    since: float | None
+    """Since when most scrapes have timed out without interruption; None if they do not at the moment."""
+    replicas: int = 0
+    """The replicas of the last step; 0 before the first."""
+    answered_at: float | None = None
+    """When a pod last answered a scrape; None if none has since the last step."""
+
+
+NO_PEAK = Peak()
+NOTHING_SERVED = ServedLoad()
