@@ -47,6 +47,8 @@ class ServedLoad:
 
     runs_per_pod: float = 0.0
     """The highest mean concurrency at which the service has met its objectives for a whole period."""
+    run_seconds: float = 0.0
+    """The mean run time when the load per pod was last within the default capacity; 0 if it is unknown."""
     period: GoodPeriod | None = None
     may_step: bool = False
     """Whether the previous period was complete, and nothing has gone wrong since."""

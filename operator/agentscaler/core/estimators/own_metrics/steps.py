@@ -31,6 +31,11 @@ PERIOD_RUNS = 100.0
 """It also has to complete this many runs, which shows an error rate of a few percent, or last for `RECENT_SECONDS`."""
 KEPT_AFTER_RELEASE = 2 / 3
 """A new version is trusted with this share of the served load, as pods with a gate are with their measured capacity."""
+DEFAULT_MEAN_RUNS = 0.75 * DEFAULT_WORKERS
+"""The mean concurrency of pods that are sized for the default capacity plus headroom."""
+EARNING_SLOWDOWN = 1.05
+"""A higher mean is served only while the run time stays within this factor. Runs that wait for a pool inside the agent
+exceed it well before they miss an objective."""
 PILE_UP = 1.5
 """Runs pile up if their number has grown by this factor. A gauge shows that long before the run time does."""
 EXTRA_FAILURES = 1.5
@@ -61,7 +66,7 @@ def learn_served_load(ctx: DecisionContext) -> ServedLoad:
     if step is not None and (harm := _harm(ctx, step)):
         undone = replace(step, at=ctx.now, harm=harm.value)
         return replace(served, step=undone, period=None, may_step=False, pause=pauses.longer(ctx, served.pause))
-    if ctx.work is None or _has_new_miss(ctx) or _has_slowed(ctx):
+    if ctx.work is None or _has_new_miss(ctx):
         return replace(served, period=None, may_step=False)
     return _with_period(ctx, served) if ctx.work.certain else served
 
@@ -145,8 +150,12 @@ def _with_period(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
     age = ctx.now - period.since
     if age < _period_seconds(ctx) or (completed_runs < PERIOD_RUNS and age < RECENT_SECONDS):
         return replace(served, period=period)
-    proven = max(served.runs_per_pod, period.lowest_runs_per_pod)
-    return replace(served, runs_per_pod=proven, period=GoodPeriod(ctx.now, runs_per_pod), may_step=True, step=None)
+    served = replace(served, period=GoodPeriod(ctx.now, runs_per_pod), step=None)
+    if period.lowest_runs_per_pod <= DEFAULT_MEAN_RUNS or not served.run_seconds:
+        served = replace(served, run_seconds=run_seconds(ctx))
+    elif run_seconds(ctx) > EARNING_SLOWDOWN * served.run_seconds:
+        return replace(served, may_step=False)
+    return replace(served, runs_per_pod=max(served.runs_per_pod, period.lowest_runs_per_pod), may_step=True)
 
 
 def _period_seconds(ctx: DecisionContext) -> float:
@@ -156,12 +165,6 @@ def _period_seconds(ctx: DecisionContext) -> float:
 def _has_new_miss(ctx: DecisionContext) -> bool:
     """Return whether a signal is above its objective, and the load per pod may be the cause."""
     return any(miss.seen_at == ctx.now and not _is_usual(ctx, miss) for miss in ctx.state.misses)
-
-
-def _has_slowed(ctx: DecisionContext) -> bool:
-    """Return whether runs take longer than usual. A wait inside the agent shows here before any miss."""
-    usual = ctx.state.experiment.usual
-    return usual is not None and is_slower_than(ctx, usual.run_seconds)
 
 
 def _is_usual(ctx: DecisionContext, miss: Miss) -> bool:
