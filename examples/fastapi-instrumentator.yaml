@@ -1,6 +1,6 @@
 # A FastAPI service that already uses prometheus-fastapi-instrumentator. It needs no sidecar: the operator scales it
 # on its own latency and error metrics, and on the kubelet's memory metrics. Prometheus must scrape the port `http`.
-# The object becomes Ready after the first POST request, which creates the series.
+# The object is Ready before the first POST request, although only that request creates the series.
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata: {name: support}

@@ -223,6 +223,10 @@ class Reason(StrEnum):
     have been scraped. If it persists, check that Prometheus scrapes the pods with `namespace` and `pod` labels, and
     that the metric names match `spec.framework` or `spec.signals.overrides`. For `externalDemand`, check the
     parameters."""
+    NO_RUNS_YET = "NoRunsYet"
+    """On `MetricsAvailable` (False). Prometheus scrapes the pods, but their exporter creates its series only with the
+    first run, and nothing else shows whether they are idle. The object is Ready, and keeps its pods. If it has served
+    runs, check `spec.framework` and `spec.signals.overrides`."""
     SIGNALS_INVALID = "SignalsInvalid"
     """On `MetricsAvailable` and `Ready`. A required metric has an impossible value, or contradicts another metric.
     The message names the metric or the likely cause. Check the exporter and the override."""

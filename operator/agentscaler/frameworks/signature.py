@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import fields
 from functools import lru_cache
 from typing import Final
@@ -22,6 +22,21 @@ def names(framework: str) -> frozenset[str]:
     return frozenset(_series(PRESETS[framework].metrics, (field.name for field in fields(Metrics))))
 
 
+def likely_framework(framework: str, seen: Collection[str]) -> str:
+    """Return the other framework whose load metrics are among the names that pods export, or "" if there is none."""
+    others = {name: len((_load_series(name) - names(framework)) & set(seen)) for name in PRESETS if name != framework}
+    likely = max(others, key=lambda name: others[name])
+    return likely if others[likely] else ""
+
+
+def unread_work(metrics: Sequence[str]) -> str:
+    """Build the message for pods that record work in some metrics, while the mapped ones show no run."""
+    return (
+        f"The pods record work in {', '.join(metrics[:_MAX_NAMES])}, but the metrics that the operator reads show no "
+        f"run. Give the right metric names and label values in spec.signals.overrides, or {GATE}."
+    )
+
+
 def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     """Build the message for scraped pods that export none of their framework's load metrics.
 
@@ -32,9 +47,8 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     Returns:
         The message, or "" if the names point only to this framework, which means that no run has happened yet.
     """
-    others = {name: len((_load_series(name) - names(framework)) & set(seen)) for name in PRESETS if name != framework}
-    likely = max(others, key=lambda name: others[name])
-    if not others[likely] and names(framework) & set(seen):
+    likely = likely_framework(framework, seen)
+    if not likely and names(framework) & set(seen):
         return ""
     expected = ", ".join(metric_names(PRESETS[framework].metrics, _EXPECTED))
     head = f"Prometheus scrapes the pods, but none exports a metric of the framework {framework} ({expected})"
@@ -44,7 +58,7 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
             "Some agents export metrics only after their first run."
         )
     shown = ", ".join(sorted(seen)[:_MAX_NAMES])
-    if others[likely]:
+    if likely:
         return f"{head}. They export {shown}. Set spec.framework: {likely}, or {GATE}."
     return (
         f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}. "

@@ -26,13 +26,16 @@ from agentscaler.signals.evaluation.continuity import Continuity
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.evaluation.readings import Reading
 from agentscaler.signals.evaluation.rows import MALFORMED
+from agentscaler.signals.evaluation.silence import Silence, has_ended_idle, silence_of
 from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.evaluation.tick import Tick
 from agentscaler.signals.history import History, OnRead, Past
 from agentscaler.signals.intervals import ScrapeIntervals
+from agentscaler.signals.object_rows import rows_of_object
 from agentscaler.signals.pod_memory import lowest_memory
 from agentscaler.signals.quarantine import Quarantine, SharedQuery
 from agentscaler.signals.query import batches, templates
+from agentscaler.signals.query import silence as silence_rows
 from agentscaler.signals.query.item import Item
 from agentscaler.signals.query.parts import Owner, Owners, divided
 from agentscaler.signals.query.plan import Plan, plan
@@ -271,6 +274,7 @@ class Collector:
         now: float,
         overrides: tuple[Override, ...] = (),
         pods: str | None = None,
+        is_idle: bool = False,
     ) -> dict[str, float]:
         """Return the runs in flight by pod, for pods with fresh samples.
 
@@ -284,13 +288,14 @@ class Collector:
             now: Unix seconds.
             overrides: The overrides of the object's `SignalRequest`.
             pods: Its `pods`.
+            is_idle: Whether the service is known to be idle, although no pod has a series of runs.
 
         Returns:
             An empty mapping if nothing is known.
         """
         request = SignalRequest("", namespace, workload, server, preset, overrides=overrides, gated=True, pods=pods)
         found, late = await self._by_pod(request, now, templates.work_by_pod)
-        return derived.work_by_pod(found, late=late)
+        return derived.work_by_pod(found, late=late, is_idle=is_idle)
 
     async def oldest_runs(self, request: SignalRequest, now: float) -> dict[str, float]:
         """Return the age of each pod's oldest open run in seconds. Pods without a current gate are omitted."""
@@ -324,6 +329,31 @@ class Collector:
         except MALFORMED:
             return {}, False
         return found, any(each.in_flight is not None and each.in_flight.late for each in metrics.chain)
+
+    async def silence(self, request: SignalRequest, names: Collection[str], now: float) -> Silence | None:
+        """Return what pods without series of runs show instead, or None if the query fails.
+
+        Args:
+            request: The object.
+            names: The names of the metrics that its pods export.
+            now: Unix seconds.
+        """
+        rows = await self._of_object(request, now, partial(silence_rows.present, names=names))
+        return None if rows is None else silence_of(rows)
+
+    async def has_ended_idle(self, request: SignalRequest, now: float) -> bool | None:
+        """Return whether earlier pods had series of runs, which ended while they were idle. None if the query fails."""
+        rows = await self._of_object(request, now, silence_rows.past)
+        return None if rows is None else has_ended_idle(rows, self._intervals[request.server].of(request))
+
+    async def _of_object(
+        self, request: SignalRequest, now: float, build: Callable[[Metrics, Dialect], list[Item]]
+    ) -> dict[str, float] | None:
+        """Return some rows of one object, or None if they are unknown."""
+        if (query_plan := self._plan_alone(request)) is None:
+            return None
+        at = now - self._delays[request.server].of(request)
+        return await rows_of_object(self._endpoints[request.server], query_plan, request, at, build)
 
     async def memory_by_pod(self, request: SignalRequest, at: float) -> dict[str, float]:
         """Return the lowest memory of each pod in the minute before `at`, in Unix seconds. Unknown pods are omitted."""

@@ -244,7 +244,8 @@ def _ready(inputs: Inputs, outcome: Outcome, metrics: Condition | None, delivery
     if inputs.live.ready_replicas == 0 and workload.available == 0:
         return Condition(kind, False, Reason.TARGET_UNAVAILABLE, _no_pod_ready(inputs, workload))
     metrics = metrics or stored_metrics_condition(inputs)
-    if metrics is None or not metrics.status:
+    awaits_runs = metrics is not None and metrics.reason is Reason.NO_RUNS_YET
+    if metrics is None or not (metrics.status or awaits_runs):
         reason = metrics.reason if metrics is not None else Reason.SIGNALS_EMPTY
         return Condition(
             kind, False, reason, metrics.message if metrics is not None else "No metrics have been read yet."
@@ -253,6 +254,8 @@ def _ready(inputs: Inputs, outcome: Outcome, metrics: Condition | None, delivery
     changing = delivered.waiting and not delivered.overdue and _has_reported(inputs)
     if delivery_progress.status is not True and not changing:
         return Condition(kind, False, delivery_progress.reason, delivery_progress.message)
+    if awaits_runs:
+        return Condition(kind, True, Reason.AVAILABLE, "The service is available, and has not recorded a run yet.")
     return Condition(kind, True, Reason.AVAILABLE, "The service is available and its metrics and settings are current.")
 
 

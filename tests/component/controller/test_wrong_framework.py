@@ -47,3 +47,14 @@ async def test_pods_without_traffic_are_not_a_wrong_framework(stage: Stage) -> N
     await stage.tick(20)
     assert stage.agents.names_asked == 0
     assert stage.condition("MetricsAvailable").get("reason") != "WrongFramework"
+
+
+async def test_a_new_service_is_ready_before_its_first_run_and_keeps_its_pods(stage: Stage) -> None:
+    remove_framework_metrics(stage)
+    stage.apply(framework="opentelemetry", tuning={"replicas": {"min": 3}})
+    await stage.until(lambda: stage.status().get("readyReplicas") == 3, "three pods")
+    stage.apply(framework="opentelemetry", tuning={"replicas": {"min": 1}})
+    await stage.tick(100)
+    assert stage.condition("Ready")["status"] == "True"
+    assert stage.condition("MetricsAvailable")["reason"] == "NoRunsYet"
+    assert stage.status()["replicas"] == 3

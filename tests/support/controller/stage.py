@@ -18,6 +18,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOY
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import Store
 from agentscaler.signals.collector import Collector
+from agentscaler.signals.evaluation.silence import Silence
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.stored.decision_records import Records
 from agentscaler.telemetry.metrics import Telemetry
@@ -90,6 +91,12 @@ class Agents:
     async def agent_names(self, *_: Any) -> frozenset[str]:
         self.names_asked += 1
         return self.names
+
+    async def silence(self, *_: Any) -> Silence:
+        return Silence()
+
+    async def has_ended_idle(self, *_: Any) -> bool:
+        return False
 
     async def pods_in_flight(self, *_: Any) -> Mapping[str, float]:
         return dict(self.in_flight)

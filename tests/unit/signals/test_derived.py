@@ -75,6 +75,10 @@ def test_load_by_pod_follows_the_available_metrics(
     assert work_by_pod(rows, late=late) == known
 
 
+def test_the_pods_of_a_service_that_is_idle_without_series_have_no_runs() -> None:
+    assert work_by_pod({ANSWERING: UP}, late=False, is_idle=True) == {"a": 0.0, "b": 0.0}
+
+
 @dataclass
 class Waves:
     """A service whose runs arrive in waves and take a minute. Prometheus sees a run only after it has ended."""

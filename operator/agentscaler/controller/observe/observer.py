@@ -188,8 +188,9 @@ class Observer:
             return (), problem_of(error)
 
     async def _runs_by_pod(self, request: SignalRequest, now: float) -> Mapping[str, float]:
+        is_idle = self._framework_check.is_idle(request.uid)
         return await self._collector.pods_in_flight(
-            request.server, request.preset, request.namespace, request.workload, now, request.overrides, request.pods
+            request.server, request.preset, *request.key, now, request.overrides, request.pods, is_idle
         )
 
     def _depends_on_live_state(self, item: WorkItem) -> bool:

@@ -132,8 +132,10 @@ def _transitions(new: Body, old: Mapping[str, Any]) -> list[Event]:
     events = []
     for each in new["conditions"]:
         bad = WARNING_STATUS.get(each["type"])
-        if each["type"] == ConditionType.METRICS_AVAILABLE and not was_serving:
-            continue  # new pods are not scraped yet
+        if each["type"] == ConditionType.METRICS_AVAILABLE and (
+            not was_serving or each["reason"] == Reason.NO_RUNS_YET
+        ):
+            continue  # new pods are not scraped yet, or have had no run
         known = before.get(each["type"])
         if (
             each["type"] == ConditionType.STALLED

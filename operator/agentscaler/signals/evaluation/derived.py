@@ -71,7 +71,7 @@ def _recent_seconds(signals: Mapping[SignalName, Signal], usual_seconds: float) 
     return recent.value if (rate.value or 0.0) * RECENT_SECONDS >= ENOUGH_RECENT_RUNS else None
 
 
-def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict[str, float]:
+def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool, is_idle: bool = False) -> dict[str, float]:
     """Return the runs in flight of each pod, from its gauge or else from completed runs. Unknown pods are omitted.
 
     Background work that a gate reports counts as runs, so that scale-in does not take such a pod for idle. A live
@@ -80,6 +80,7 @@ def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict
     Args:
         found: The rows of `templates.work_by_pod`, by pod.
         late: Whether the gauge appears only with a pod's first run.
+        is_idle: Whether the service is known to be idle, although no pod has a series of runs.
     """
     gauge, ended = (found.get(name, {}) for name in (SignalName.IN_FLIGHT, SignalName.SERVICE_TIME))
     background = found.get(BACKGROUND, {})  # absent without a gate, and with an older one
@@ -91,6 +92,6 @@ def work_by_pod(found: Mapping[str, Mapping[str, float]], *, late: bool) -> dict
     if gauge and not late:
         return known  # A pod that lacks a gauge that other pods have is unknown, not idle.
     # Without a gauge, a first run is visible only after it has ended, so these pods are removed last.
-    first = 0.0 if gauge else inf
-    silent = {pod: first for pod, responses in found.get(ANSWERING, {}).items() if responses and known}
+    first = 0.0 if gauge or (is_idle and not known) else inf
+    silent = {pod: first for pod, responses in found.get(ANSWERING, {}).items() if responses and (known or is_idle)}
     return {**silent, **known}

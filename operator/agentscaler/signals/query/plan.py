@@ -147,7 +147,7 @@ def plan(
     refusals = {(overrides, row) for overrides in by_overrides for row in refused}
     probe, *others = [family(metrics, dialect, wanted) for family in templates.FAMILIES]
     quantiles = [templates.quantiles(metrics, dialect, wanted, window) for window in _windows(wanted)]
-    families = [part for items in (probe, *quantiles, *others) for part in _fitting(dialect, items)]
+    families = [part for items in (probe, *quantiles, *others) for part in fitting(dialect, items)]
     quick = [_query(0, items) for items in families if items]
     slow = [_query(0, templates.buckets(metrics, dialect, wanted))]
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
@@ -238,7 +238,7 @@ def _own(
     slow = [item for item in _slow(metrics, dialect, wanted) if item.fields & fields]
     for item in (*quick, *slow):
         sources[item.row] = (*sorted(item.needed & fields), *((PRESET,) if item.needed - fields else ()))
-    queries = [_query(scope, part) for part in _fitting(dialect, quick)]
+    queries = [_query(scope, part) for part in fitting(dialect, quick)]
     return Own(scope, fields, metrics, sources), queries, [_query(scope, slow)] if slow else []
 
 
@@ -333,7 +333,7 @@ def _windows(wanted: Wanted) -> list[int]:
     return sorted({window for _, window in (*wanted.queue_wait, *wanted.latency)})
 
 
-def _fitting(dialect: Dialect, items: list[Item]) -> list[list[Item]]:
+def fitting(dialect: Dialect, items: list[Item]) -> list[list[Item]]:
     """Divide the rows of a query, if the server limits its length and they exceed that limit."""
     if dialect.capabilities.long_queries:
         return [items]

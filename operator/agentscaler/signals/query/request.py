@@ -87,7 +87,10 @@ def listed_pods(requests: Iterable[SignalRequest]) -> tuple[tuple[str, str], ...
 
 
 def overrides_of(signals: Signals | None) -> tuple[Override, ...]:
-    """Convert the overrides of a resource. If only `latency` is given, it also serves as `duration`."""
+    """Convert the overrides of a resource. If only `latency` is given, it also serves as `duration`.
+
+    Most exporters create a labeled gauge with the first run, so a scraped pod without it has no runs.
+    """
     if signals is None or not signals.overrides:
         return ()
     metrics = {
@@ -96,6 +99,7 @@ def overrides_of(signals: Signals | None) -> tuple[Override, ...]:
             MetricKind(override.kind),
             tuple(sorted((override.matchers or {}).items())),
             1.0 if override.scale is None else float(override.scale),
+            late=name == "inFlight",
         )
         for name, override in signals.overrides.items()
     }

@@ -20,6 +20,16 @@ BASELINE_SECONDS: Final = 600
 """The seconds of a target's past with which its scrapes are compared. It is the longest metrics window."""
 
 
+def answering(d: Dialect) -> str:
+    """Return 1 for each pod whose scrapes succeed, so that a series which it lacks does not exist, and otherwise 0.
+
+    A sidecar's target says nothing about the agent's, so no target that has worked may be failing.
+    """
+    up = d.fresh(UP, d.server.stale_after_seconds)
+    broken = f"((1 - {up}) * {d.over('max_over_time', UP, BASELINE_SECONDS)})"
+    return f"({d.per_pod(up, within='max')} * (1 - {d.per_pod(broken, within='max')}))"
+
+
 def timed_out(d: Dialect) -> Item:
     """Build the row for the number of pods whose latest scrape has timed out.
 

@@ -94,7 +94,8 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     items = single(m, d, _of("running"), d.value)
     if m.in_flight:
         if m.in_flight.late:
-            items = [replace(each, promql=_answering(d)) if each.row == S.PODS_REPORTING else each for each in items]
+            reporting = d.per_object("sum", scrapes.answering(d))
+            items = [replace(each, promql=reporting) if each.row == S.PODS_REPORTING else each for each in items]
         for window in sorted({*wanted.windows, BUCKET_WINDOW_SECONDS}):
             least = d.per_pod(d.over("min_over_time", m.in_flight, window))
             items.append(Item(window_row("busy", window), items[0].fields, f"({d.per_object('max', least)} > 0)"))
@@ -115,7 +116,7 @@ def checked_rates(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 def work_by_pod(m: Metrics, d: Dialect) -> list[Item]:
     """Build the rows for each pod's scrape status and its runs in flight, from a gauge and from completed runs."""
     young = d.server.stale_after_seconds
-    items = [Item(ANSWERING, frozenset(), d.per_pod(d.fresh(UP, young), within="max"))]
+    items = [Item(ANSWERING, frozenset(), scrapes.answering(d))]
     if m.in_flight:
         items.append(Item(S.IN_FLIGHT, frozenset({"in_flight"}), d.per_pod(d.fresh(m.in_flight, young))))
     if m.background_work:
@@ -146,7 +147,7 @@ def targets(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     nothing: frozenset[str] = frozenset()
     items = [
         Item(S.TARGETS, nothing, d.per_object("count", now)),
-        Item(S.TARGETS_UP, nothing, _answering(d)),
+        Item(S.TARGETS_UP, nothing, d.per_object("sum", now)),
         Item(LOST, nothing, f"(({now} == 0) and ({before} == 1))"),
         Item(COPIES, nothing, d.per_object("max", f"({copies} > 1)")),
     ]
@@ -386,11 +387,6 @@ def _histograms(m: Metrics, wanted: Wanted) -> tuple[tuple[S, str, Metric | None
         (S.QUEUE_WAIT, "queue_wait", m.queue_wait, wanted.queue_wait),
         (S.LATENCY, "successful_duration", m.successful_duration, wanted.latency),
     )
-
-
-def _answering(d: Dialect) -> str:
-    """Return the expression for the number of pods with a successful scrape."""
-    return d.per_object("sum", d.per_pod(d.fresh(UP, d.server.stale_after_seconds), within="max"))
 
 
 def _window(d: Dialect, name: S) -> int:
