@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import random
 from bisect import bisect_right
 from collections.abc import Callable, Iterator
@@ -17,6 +18,7 @@ from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.model.observation import Health, Observation
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.cross_checks import EARLY_TIMER, JUMPING_COUNTERS, LEAKING_GAUGE
+from agentscaler.signals.evaluation.departures import NO_DEPARTURES
 from agentscaler.signals.query.request import Override, SignalRequest
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
@@ -195,6 +197,17 @@ def test_counters_that_keep_jumping_give_no_rate_error_ratio_or_latency(seen: Se
     for name in (S.REQUEST_RATE_60, S.REQUEST_RATE_600, S.ERROR_RATIO, S.LATENCY, S.BUSIEST_POD_LOAD_60):
         assert last.signal(name).health is Health.INVALID, name
     assert (last.value(S.IN_FLIGHT), last.at_least(S.IN_FLIGHT)) == (None, 10)
+
+
+@pytest.mark.parametrize(("seconds_ago", "message"), [(30, ""), (3000, JUMPING_COUNTERS)], ids=["recent", "old"])
+async def test_a_container_restart_explains_the_jumps_of_a_pod(url: str, seconds_ago: int, message: str) -> None:
+    pod = pod_name("starved")
+    departures = asyncio.get_running_loop().create_future()
+    departures.set_result({"starved": NO_DEPARTURES.after({pod: False}, NOW, {pod: NOW - seconds_ago})})
+    signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
+    observed = await signals.collect([asked("starved")], NOW, departures)
+    await signals.close()
+    assert cause(observed["starved"]) == message
 
 
 async def test_no_load_is_derived_from_mapped_counters_that_jump(url: str) -> None:

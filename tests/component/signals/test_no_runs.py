@@ -145,6 +145,7 @@ async def test_series_that_a_restart_has_erased_show_neither_a_wrong_mapping_nor
     url: str, mapping: dict
 ) -> None:
     signals = collector(url, scrape_interval_seconds=15)
+    await signals.collect([asked("crashed", mapping)], NOW)  # detects the server's capabilities
     found = await signals.silence(asked("crashed", mapping), (), NOW)
     await signals.close()
     assert found == Silence(has_restarted=True)

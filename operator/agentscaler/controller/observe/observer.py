@@ -224,7 +224,8 @@ class Observer:
         for uid, live in lives.items():
             if live.pods_known:
                 pods = {pod.name: pod.terminating for pod in live.pods}
-                self._departures[uid] = self._departures.get(uid, NO_DEPARTURES).after(pods, now)
+                restarted = {pod.name: max(pod.ended_at.values()) for pod in live.pods if pod.ended_at}
+                self._departures[uid] = self._departures.get(uid, NO_DEPARTURES).after(pods, now, restarted)
         return {uid: self._departures.get(uid, NO_DEPARTURES) for uid in lives}
 
     async def _collect(

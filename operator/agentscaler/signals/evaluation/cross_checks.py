@@ -75,6 +75,8 @@ class Evidence:
     readings: Mapping[S, Reading]
     was_leaking: bool
     """Whether the gauge was found to leak in the last pass."""
+    restarted_pods: int
+    """The pods in which a container has recently restarted. A crash loop can look like several processes."""
 
     def row(self, name: str, like: S) -> float | None:
         """Return a row that comes from the same metric as a signal."""
@@ -85,7 +87,7 @@ def withdraw_impossible(signals: dict[S, Signal], evidence: Evidence) -> str:
     """Replace the signals that cannot be true. Return the cause with its remedy, or "" if all signals agree."""
     if S.SCRAPE_WAIT not in signals:  # The gate is one process, and times whole runs.
         return ""
-    if evidence.row(JUMPING_PODS, like=S.REQUEST_RATE_60):
+    if (evidence.row(JUMPING_PODS, like=S.REQUEST_RATE_60) or 0) > evidence.restarted_pods:
         _withdraw_counters(signals)
         return JUMPING_COUNTERS
     in_flight, durations = evidence.readings[S.IN_FLIGHT], evidence.readings[S.SERVICE_TIME]

@@ -86,6 +86,8 @@ class View:
     """`SCRAPES_FAIL`, `TERMINATING`, or empty if every pod that had been scraped and still exists is scraped."""
     was_leaking: bool = False
     """Whether the in-flight gauge was found to leak in the last pass."""
+    restarted_pods: int = 0
+    """The pods in which a container has recently restarted, according to the API server."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
@@ -212,7 +214,7 @@ def observe(
         message = template.format(", ".join(sorted(names)))
         hint = sampled and health in {Health.EMPTY, Health.STALE}
         problems.append((reason, f"{message} {interval_advice}" if hint else message))
-    if cause := withdraw_impossible(signals, Evidence(view.rows, by_signal, view.was_leaking)):
+    if cause := withdraw_impossible(signals, Evidence(view.rows, by_signal, view.was_leaking, view.restarted_pods)):
         problems.insert(0, (Reason.SIGNALS_INVALID, cause))
         buckets = () if cause == JUMPING_COUNTERS else buckets
     problems += _duplicates(view, server)  # Last, because the first problem becomes the reason of the condition.

@@ -147,6 +147,7 @@ class Tick:
             duration_scope = scope if own and "buckets" in own.sources else 0
             buckets = _in_seconds(slow.buckets(queries, duration_scope, key), metrics)
             slow_rows = (slow.rows(queries, 0, key), slow.rows(queries, scope, key) if own else empty)
+            pods = departures.get(request.uid, NO_DEPARTURES)
             view = health.View(
                 now,
                 limits,
@@ -156,8 +157,9 @@ class Tick:
                 "newest" in asked,
                 _latency_bounds(metrics, buckets, slow_rows[1 if own else 0]),
                 own.error if own else None,
-                self._missing_pods(key, departures.get(request.uid, NO_DEPARTURES)),
+                self._missing_pods(key, pods),
                 request.uid in leaking,
+                pods.restarted_pods(now),
             )
             result[request.uid] = health.observe(
                 view,

@@ -11,13 +11,15 @@ from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.scrapes import UP
 
 JUMPING_PODS: Final = "jumpingPods"
-"""Row that exists if a pod's counter of runs has jumped backwards without a restart."""
+"""Row with the number of pods whose counter of runs has jumped backwards without a sign of a restart."""
 IN_FLIGHT_FLOOR: Final = "inFlightFloor"
 """Row with the runs that the gauges have shown throughout the last `CHECKED_SECONDS`."""
 CHECKED_SECONDS: Final = 600
 """The seconds that the checks look back. It is the window of the longest rate, which one jump distorts."""
 REPEATED_JUMPS: Final = 3
 """This many jumps without any sign of a restart are no restarts. The kubelet delays a third restart by 20 s."""
+JUMPS_PER_OUTAGE: Final = 3
+"""The jumps that one series of failed scrapes explains. In a crash loop, some restarts fall between two scrapes."""
 RESTARTED_SHARE: Final = 0.3
 """A counter that keeps more than this share of its highest value has not restarted, or lived for three scrapes."""
 FEW_RUNS: Final = 3
@@ -41,7 +43,7 @@ def jumping_pods(m: Metrics, d: Dialect) -> list[Item]:
     if histograms:
         resets = d.either(resets, _over(d, "resets", histograms, CHECKED_SECONDS, suffix=""))
     outages = d.over("resets", UP, CHECKED_SECONDS)
-    jumps = f"({d.per_pod(resets, within='max')} - {d.per_pod(outages, within='max')})"
+    jumps = f"({d.per_pod(resets, within='max')} - {JUMPS_PER_OUTAGE} * {d.per_pod(outages, within='max')})"
     windows = sorted({d.server.window(int(RATE_SECONDS)), CHECKED_SECONDS})
     stayed_high = d.per_pod(" or ".join(_stayed_high(d, counters, window) for window in windows), within="max")
     needed_jumps = f"((0 * {stayed_high} + 1) or (0 * {d.per_pod(outages, within='max')} + {REPEATED_JUMPS}))"
