@@ -473,11 +473,11 @@ class Reason(StrEnum):
     # Capacity, latency and load balancing
     CONSOLIDATING = "Consolidating"
     """On decisions. The load would fit into fewer pods, but that concurrency has not been shown to be harmless. If
-    `status.capacity.sizing` is Measured, the evidence arrives by itself. If it is Conservative, set
-    `spec.tuning.workers.initial` to the runs that a pod serves at full speed."""
+    `status.capacity.sizing` is Measured, the evidence arrives by itself. If it is Conservative, the operator scales
+    in by small steps. To skip them, set `spec.tuning.workers.initial` to the runs that a pod serves at full speed."""
     CAPACITY_TRIAL = "CapacityTrial"
     """On decisions. Runs are backlogged, and the operator tests whether more pods, or else fewer workers, complete more
-    runs."""
+    runs. Without a gate, it also tests more pods while most scrapes time out, and undoes a scale-in that did harm."""
     CONCURRENCY_CEILING = "ConcurrencyCeiling"
     """On decisions. Above `status.capacity.concurrencyCeiling` concurrent runs, a pod adds latency but no throughput,
     or its agent refuses runs. Workers are capped at or a little above it. To run fewer pods, enlarge the agent's thread

@@ -14,12 +14,14 @@ from typer.testing import CliRunner
 from agentscaler.api import crd
 from agentscaler.cli import app
 from agentscaler.cli.inspection.explain import explained, from_record, from_status
+from agentscaler.cli.inspection.explain_capacity import capacity_rows
 from agentscaler.cli.inspection.pod_size import TITLE
 from agentscaler.cli.inspection.status import row, signal_table, stalled_lines, table
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.own_metrics import Peak, ServedLoad
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import Capacity, ControllerState, Curve, Footprint, PodLimit, Point, Sample, Startup
 from agentscaler.core.model.target import Target
@@ -209,6 +211,13 @@ def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str
     for explanation in (from_record(dict(BODY), record), from_status(body, missing="")):
         text = " ".join(printed(explained(explanation, full=False, now=NOW)).split())
         assert expected in text
+
+
+def test_explain_shows_what_pods_without_a_stated_capacity_have_held() -> None:
+    state = ControllerState(capacity=Capacity(counted=False), peak=Peak(3.97), served=ServedLoad(2.14))
+    rows = dict(capacity_rows(state, {}, 0))
+    assert rows["Capacity"] == "unknown; the busiest pod was seen to hold 4 runs"
+    assert rows["Served load"].startswith("a mean of 2.1 runs per pod")
 
 
 def test_explain_says_that_the_user_has_told_the_capacity() -> None:

@@ -52,7 +52,10 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
     capacity, block = state.capacity, (effective.get("tuning") or {}).get("workers") or {}
     bounds = {name: block[name] for name in ("min", "max", "initial") if block.get(name)}
     runs, source = known(capacity, WorkerPolicy(Mode(block.get("mode", Mode.AUTO)), **bounds), applied)
-    yield "Capacity", f"{counted(runs, 'run')} per pod, {_SOURCES[source]}"
+    if state.peak.runs >= 1 and "initial" not in bounds and not capacity.counted:
+        yield from _seen_rows(state)
+    else:
+        yield "Capacity", f"{counted(runs, 'run')} per pod, {_SOURCES[source]}"
     if (ceiling := lowest_ceiling(capacity)) is not None:
         yield "Concurrency ceiling", f"{counted(ceiling.runs, 'run')} per pod; {_CEILINGS[ceiling.source]}"
     elif capacity.knee.is_suspected and capacity.knee.runs >= capacity.proven_concurrency:
@@ -67,6 +70,13 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
         yield "Conservative sizing", UNMEASURED
     if (pods := state.experiment.pods_per_rate) > 0:
         yield "Load per pod", f"at most {60 / pods:.3g} runs a minute, for the {state.experiment.objective} objective"
+
+
+def _seen_rows(state: ControllerState) -> Iterator[tuple[str, str]]:
+    """Describe the evidence for pods that export only their own metrics."""
+    yield "Capacity", f"unknown; the busiest pod was seen to hold {counted(round(state.peak.runs), 'run')}"
+    if served := state.served.runs_per_pod:
+        yield "Served load", f"a mean of {served:.2g} runs per pod; scale-in exceeds it only in small steps"
 
 
 def unseen_calls_rows(capacity: Capacity, limits: Collection[str]) -> Iterator[tuple[str, str]]:

@@ -30,7 +30,7 @@ _AFTER_CRASH = (
 def objectives_met(ctx: DecisionContext) -> Condition:
     """Return the ObjectivesMet condition. Its message has one line for each objective that needs attention."""
     kind, missed = ConditionType.OBJECTIVES_MET, misses.missed(ctx)
-    lines = [f"{name} is missed. {_response(ctx, name)}" for name in missed]
+    lines = [f"{name} is missed. {_hidden_wait(ctx, name)}{_response(ctx, name)}" for name in missed]
     if misses.has_crashed(ctx):  # this also explains missing metrics
         lines.append(f"{Objective.ERROR_RATE} may omit lost runs. {_AFTER_CRASH}")
     else:
@@ -84,6 +84,13 @@ def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
         yield Objective.MEMORY, "Set resources.limits.memory."
     elif lacks_memory(ctx):
         yield Objective.MEMORY, "Have Prometheus scrape cAdvisor, or set spec.signals.overrides.memory."
+
+
+def _hidden_wait(ctx: DecisionContext, name: Objective) -> str:
+    """Explain a miss of the latency objective that the agent's own histogram does not show."""
+    if name is Objective.LATENCY and misses.hidden_wait_seconds(ctx):
+        return "It includes the wait for a thread, which the duration of scrapes shows. "
+    return ""
 
 
 def _response(ctx: DecisionContext, name: Objective) -> str:

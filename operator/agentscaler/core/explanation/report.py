@@ -8,6 +8,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.schedules import unknown_zone
+from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
 from agentscaler.core.estimators.concurrency.capacity import ceiling, trusted_runs, worker_cap
 from agentscaler.core.estimators.demand import background, queue, sleep
@@ -31,8 +32,13 @@ IDLE_SHARE = 0.4
 """The diagnosis is Oversized if the runs are below this share of what the pods can take. It does not affect scaling."""
 UNMEASURED = (
     "The pods do not export the cohort counters, so their concurrency ceiling cannot be measured. "
+    "Unless their capacity is stated, they are sized for what they were seen to hold, and scale in by small steps. "
     "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
     "or use a current gate or client library."
+)
+_SCRAPES_TIME_OUT = (
+    "The scrapes of most pods time out. If they wait behind runs, the pods are overloaded, so the operator tests "
+    "whether more pods help. Otherwise, check that no NetworkPolicy blocks Prometheus, and that it is not overloaded."
 )
 NO_CHANGE_SUMMARIES = {
     Diagnosis.IDLE: "no traffic",
@@ -176,6 +182,9 @@ def _wakes_on_demand(ctx: DecisionContext) -> bool:
 
 def _metrics_available(ctx: DecisionContext) -> Condition:
     kind = ConditionType.METRICS_AVAILABLE
+    if scrapes.most_time_out(ctx):
+        reason = Reason.TARGETS_DOWN if ctx.knowledge is Knowledge.DEAD else Reason.SIGNALS_PARTIAL
+        return Condition(kind, False, reason, _SCRAPES_TIME_OUT)
     if ctx.knowledge is Knowledge.DEAD:
         return Condition(
             kind, False, Reason.TARGETS_DOWN, "Prometheus reports all scrape targets of these pods as down."

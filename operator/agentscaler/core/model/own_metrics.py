@@ -16,6 +16,8 @@ class Peak:
     """When it last rose clearly."""
     version: str = ""
     """The version of the pods that held it."""
+    released_at: float = 0.0
+    """When pods of an earlier version last served."""
 
 
 @dataclass(frozen=True)

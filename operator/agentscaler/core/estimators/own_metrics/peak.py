@@ -31,6 +31,8 @@ CLEAR_RISE = 1.03
 """A peak that rises by this factor shows that pods are not at their limit yet."""
 FORGET_SECONDS = 3 * 3600.0
 """The time constant with which a peak fades, so that one wrong sample does not count for ever."""
+LONG_WINDOW_SECONDS = 300.0
+"""The window of `busiestPodLoad300`."""
 SCRAPE_SECONDS = 15.0
 """The samples of a rate span about one scrape interval less than its window."""
 RUN_TIME_SQUARES = 1.3
@@ -42,13 +44,16 @@ def learn_peak(ctx: DecisionContext) -> Peak:
     old, version = ctx.state.peak, ctx.target.version or ctx.state.peak.version
     if not ctx.has_unknown_capacity or ctx.work is None:
         return old
-    if version != old.version or ctx.target.rolling_out:
-        return Peak(0.0, ctx.now, version)
+    if old.version not in {"", version} or ctx.target.old_ready_replicas:
+        return Peak(version=version, released_at=ctx.now)
+    if 0 <= ctx.now - old.released_at < LONG_WINDOW_SECONDS:  # the signals still include the earlier pods
+        return old
     faded = old.runs * exp(-ctx.elapsed / FORGET_SECONDS)
     # Every pod can hold one run, and the busiest pod holds at least the mean.
     held = max(_busiest_pod_runs(ctx) or 0.0, mean_load(ctx) / max(ctx.work.pods, ctx.target.replicas, 1.0), 1.0)
     has_risen = held > CLEAR_RISE * faded
-    return Peak(max(faded, held), ctx.now if has_risen else min(old.rose_at, ctx.now), version)
+    rose_at = ctx.now if has_risen else min(old.rose_at, ctx.now)
+    return Peak(max(faded, held), rose_at, version)
 
 
 def planned_runs(ctx: DecisionContext) -> float:
@@ -107,7 +112,7 @@ def _run_shares(ctx: DecisionContext) -> dict[SignalName, float]:
     seconds = max(run_seconds(ctx), 0.0)
     return {
         SignalName.BUSIEST_POD_LOAD_60: seconds / (RATE_SECONDS - SCRAPE_SECONDS),
-        SignalName.BUSIEST_POD_LOAD_300: seconds / (300.0 - SCRAPE_SECONDS),
+        SignalName.BUSIEST_POD_LOAD_300: seconds / (LONG_WINDOW_SECONDS - SCRAPE_SECONDS),
     }
 
 

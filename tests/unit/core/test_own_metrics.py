@@ -1,0 +1,172 @@
+"""Without a gate or a stated capacity, pods are sized for what they have shown, and no scale-in harms the clients."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from math import ceil, inf
+from statistics import fmean
+
+import pytest
+
+from agentscaler.api.conditions import Reason
+from agentscaler.stored import stored_state
+from tests.support.core.threads import MAX_REPLICAS, Threaded
+
+pytestmark = pytest.mark.slow
+with_and_without_gauge = pytest.mark.parametrize("has_gauge", [True, False], ids=["gauge", "histogram only"])
+
+
+def summaries(service):
+    return "\n".join(decision.summary for _, decision in service.decisions)
+
+
+@with_and_without_gauge
+@pytest.mark.parametrize("scrapes_queue", [True, False], ids=["shared port", "own port"])
+@pytest.mark.parametrize(("threads", "rate", "pods"), [(4, 2.0, 8), (1, 0.4, 12)], ids=["threads", "blocking"])
+def test_pods_with_few_threads_keep_the_pods_that_serve_their_load(threads, rate, pods, scrapes_queue, has_gauge):
+    service = Threaded(rate, threads, pods, has_gauge=has_gauge, scrapes_queue=scrapes_queue).run(1800)
+    assert min(service.replicas()) > rate * service.seconds / threads
+    assert service.failed_share() < 0.01
+
+
+@with_and_without_gauge
+def test_pods_that_are_pinned_at_one_concurrency_get_more_pods(has_gauge):
+    service = Threaded(1.2, threads=4, pods=1, has_gauge=has_gauge).run(2400)
+    assert service.failed_share(since=1800) < 0.02
+    assert max(service.replicas()) <= 10
+    assert "no pod was seen to hold more than" in summaries(service)
+
+
+@with_and_without_gauge
+def test_an_asynchronous_service_gives_spare_pods_back_in_small_steps(has_gauge):
+    service = Threaded(2.0, threads=inf, pods=16, has_gauge=has_gauge).run(3600)
+    counts = service.replicas()
+    assert counts[-1] <= 13
+    for at, (before, after) in enumerate(pairwise(counts)):
+        fewest_so_far = min(counts[: at + 1])
+        assert after >= min(ceil(0.6 * fewest_so_far), fewest_so_far - 1), (before, after)
+
+
+def test_asynchronous_pods_earn_more_than_the_default_capacity():
+    service = Threaded(12.0, threads=inf, pods=20).run(3600)
+    assert 120 / min(service.replicas()) > 8
+
+
+def test_a_stated_capacity_needs_no_steps():
+    service = Threaded(2.0, threads=inf, pods=16, workers={"initial": 50}).run(400)
+    assert service.replicas()[-1] == 1
+
+
+def test_pods_without_runs_leave_at_once():
+    assert Threaded(0.0, threads=4, pods=12).run(400).replicas()[-1] == 1
+
+
+def until_first_step(service):
+    while min(service.run(15).replicas() or [service.pods]) >= service.pods:
+        assert service.now < 1800
+    return service
+
+
+@pytest.mark.parametrize(
+    ("change", "sign"),
+    [
+        ({"rate": 1.0}, "fewer runs complete"),
+        ({"error_ratio": 0.1}, "more runs fail"),
+        ({"lost_scrapes": 0.3}, "scrapes wait or time out"),
+    ],
+    ids=["completions", "errors", "scrapes"],
+)
+def test_a_step_is_undone_if_clients_suffer_after_it(change, sign):
+    service = until_first_step(Threaded(4.0, threads=inf, pods=20))
+    stepped_at = service.now
+    vars(service).update(change)
+    service.run(120)
+    assert f"-> 20: {sign} since the last scale-in" in summaries(service)
+    assert max(service.replicas(since=stepped_at)) == 20
+
+
+def test_a_service_returns_to_its_served_load_after_a_burst_without_steps():
+    service = Threaded(1.0, threads=inf, pods=3).run(900)
+    service.rate = 8.0
+    service.run(300).rate = 1.0
+    assert max(service.replicas()) >= 9
+    assert min(service.run(600).replicas(since=1200)) <= 4
+
+
+def test_a_restart_keeps_the_evidence():
+    service = Threaded(2.0, threads=4, pods=12).run(900)
+    restored = stored_state.decode(stored_state.encode(service.state))
+    assert restored.peak.runs == pytest.approx(4, rel=0.05)
+    assert restored.served.runs_per_pod == pytest.approx(service.state.served.runs_per_pod, rel=1e-4)
+    assert restored.served.runs_per_pod > 1
+
+
+def test_a_release_with_fewer_threads_gets_more_pods():
+    service = Threaded(2.0, threads=inf, pods=4).run(900)
+    service.threads, service.image = 4, "agent:2"
+    assert service.run(1800).failed_share(since=2100) < 0.01
+
+
+@pytest.mark.parametrize("workers", [{}, {"initial": 4}], ids=["unknown capacity", "told"])
+def test_a_burst_that_stops_the_scrapes_gets_pods(workers):
+    service = Threaded(0.4, threads=4, pods=2, scrapes_queue=True, workers=workers).run(600)
+    service.rate = 3.0
+    assert service.run(1200).failed_share(since=1500) < 0.01
+    assert "most scrapes time out" in summaries(service)
+
+
+def test_scrapes_that_never_arrive_add_one_step():
+    service = Threaded(2.0, threads=inf, pods=4, workers={"initial": 8}).run(300)
+    before, service.lost_scrapes = service.replicas()[-1], 1.0
+    assert max(service.run(3600).replicas(since=300)) == ceil(1.5 * before)
+
+
+def test_a_wrong_port_adds_no_pods():
+    service = Threaded(2.0, threads=inf, pods=4, refuses_scrapes=True).run(900)
+    assert set(service.replicas()) == {4}
+
+
+@pytest.mark.parametrize("lost_scrapes", [0.3, 0.7])
+def test_a_slow_prometheus_does_not_drive_a_service_to_its_maximum(lost_scrapes):
+    service = Threaded(2.0, threads=inf, pods=4).run(300)
+    service.lost_scrapes = lost_scrapes
+    assert max(service.run(3600).replicas()) < 0.75 * MAX_REPLICAS
+
+
+def test_the_wait_of_scrapes_shows_a_miss_that_the_exporter_hides():
+    service = Threaded(0.6, threads=1, pods=10, latency_target=25, has_gauge=False, scrapes_queue=True).run(900)
+    assert False in service.objectives_met()
+    assert Reason.LATENCY_OBJECTIVE in {decision.reason for _, decision in service.decisions}
+
+
+@with_and_without_gauge
+def test_a_test_that_did_not_help_ends_where_it_began(has_gauge):
+    service = Threaded(4.0, threads=inf, pods=16, has_gauge=has_gauge, error_ratio=0.1).run(1500)
+    counts = service.replicas()
+    after_test = counts[counts.index(max(counts)) :]
+    assert max(counts) >= 22
+    assert 14 <= next(count for count in after_test if count < 20) <= 19
+
+
+@with_and_without_gauge
+@pytest.mark.parametrize("incident", [{"seconds": 30.0}, {"error_ratio": 0.3}], ids=["slowdown", "outage"])
+def test_an_incident_leaves_no_pods_behind(incident, has_gauge):
+    service = Threaded(2.0, threads=inf, pods=4, has_gauge=has_gauge).run(1200)
+    before = max(service.replicas(since=600))
+    vars(service).update(incident)
+    service.run(420)
+    vars(service).update(seconds=10.0, error_ratio=0.0)
+    service.run(1500)
+    assert max(service.replicas(since=1200)) > before
+    assert fmean(service.replicas(since=2400)) <= before + 1
+
+
+def test_failures_at_one_run_a_minute_are_a_miss():
+    statuses = Threaded(1 / 60, threads=inf, pods=1, error_ratio=0.3).run(4 * 3600).objectives_met(since=3600)
+    assert statuses.count(False) > 0.7 * len(statuses)
+
+
+def test_that_miss_ends_when_the_runs_succeed_again():
+    service = Threaded(1 / 60, threads=inf, pods=1, error_ratio=0.5).run(3600)
+    service.error_ratio = 0.0
+    assert service.run(4500).objectives_met()[-1] is True
