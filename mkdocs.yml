@@ -37,6 +37,7 @@ nav:
       - concepts/overview.md
       - concepts/agentdeployment.md
       - concepts/scaling.md
+      - concepts/without-the-gate.md
       - concepts/metrics.md
       - concepts/gate.md
       - concepts/background-runs.md

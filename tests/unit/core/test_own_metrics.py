@@ -118,7 +118,7 @@ def test_a_burst_that_stops_the_scrapes_gets_pods(workers):
 def test_scrapes_that_never_arrive_add_one_step():
     service = Threaded(2.0, threads=inf, pods=4, workers={"initial": 8}).run(300)
     before, service.lost_scrapes = service.replicas()[-1], 1.0
-    assert max(service.run(3600).replicas(since=300)) == ceil(1.5 * before)
+    assert max(service.run(3600).replicas(since=300)) == max(ceil(1.5 * before), before + 2)
 
 
 def test_a_wrong_port_adds_no_pods():

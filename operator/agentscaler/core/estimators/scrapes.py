@@ -31,6 +31,8 @@ TIMEOUT_WINDOWS = 0.25
 """Most scrapes have to time out for this many metrics windows, which is three scrapes by default, before each step."""
 FIRST_STEP, STEP = 1.5, 2.0
 """The factors by which the pods grow before and after it is known that the load causes the timeouts."""
+MIN_ADDED_PODS = 2
+"""A step adds at least this many pods. A single new pod is often overloaded before its first scrape."""
 
 
 def wait_shows(ctx: DecisionContext) -> bool:
@@ -87,7 +89,9 @@ def _with_step(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
     is_load = new_pods_filled or _probes_fail(ctx)
     if not (is_first or is_load) or ctx.policy.state_in_memory:
         return episode
-    return ScrapeTimeouts(ctx.now, ceil((STEP if is_load else FIRST_STEP) * ctx.target.replicas))
+    replicas = ctx.target.replicas
+    stepped = ceil((STEP if is_load else FIRST_STEP) * replicas)
+    return ScrapeTimeouts(ctx.now, max(stepped, replicas + MIN_ADDED_PODS))
 
 
 def _has_lasted(ctx: DecisionContext, since: float) -> bool:
