@@ -22,7 +22,7 @@ SOME = (0, 1, 499, 998, 999)
 async def test_a_thousand_objects_cost_no_more_queries_than_one(prometheus: Prometheus) -> None:
     stage = Stage()
     for number in SOME:
-        stage.agent(f"w{number}-5d9c7b-bcdfg", namespace=f"team-{number % 7}", in_flight=number)
+        stage.agent(f"w{number}-5d9c7b-bcdfg", namespace=f"team-{number % 7}", in_flight=number, rate=1 + number / 10)
     await asyncio.to_thread(prometheus.backfill, stage.text)
     everything = [request(f"w{number}", f"team-{number % 7}") for number in range(1000)]
     signals = collector(prometheus.url)

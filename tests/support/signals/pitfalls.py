@@ -60,7 +60,7 @@ def pitfalls() -> Stage:
     stage.agent("pod-of-some-statefulset-0", extra={"agent_deployment": "overlaid"}, in_flight=5)
     stage.agent(pod("web"), in_flight=1)
     stage.agent(pod("web-api"), in_flight=2)
-    stage.agent(pod("healthy"), namespace="elsewhere", in_flight=50)
+    stage.agent(pod("healthy"), namespace="elsewhere", in_flight=50, rate=5.0)
     stage_restarted(stage, pod("reset"))
     for workload, value in (("nan", float("nan")), ("negative", -1.0), ("rounded", -1e-12)):
         stage.gauge("agent_inflight_requests", value, at(pod(workload)))
