@@ -68,6 +68,9 @@ def _knowledge(policy: Policy, target: Target, observation: Observation, state: 
     reporting = observation.value(SignalName.PODS_REPORTING)
     if reporting is not None and reporting < min(target.ready_replicas, target.replicas):
         return Knowledge.PARTIAL  # a pod that is not scraped is not necessarily idle
+    answering = observation.value(SignalName.TARGETS_UP) or 0.0
+    if observation.value(SignalName.TARGETS_TIMED_OUT) and answering < min(target.ready_replicas, target.replicas):
+        return Knowledge.PARTIAL  # such a pod is probably the busiest
     # The queue depth is required only if the framework exports it.
     required = [SignalName.IN_FLIGHT, *({SignalName.QUEUE_DEPTH} & observation.signals.keys())]
     if policy.counts_runs or observation.signal(SignalName.REQUEST_RATE_60).health is not Health.EMPTY:

@@ -81,7 +81,7 @@ def test_a_step_is_undone_if_clients_suffer_after_it(change, sign):
     stepped_at = service.now
     vars(service).update(change)
     service.run(120)
-    assert f"-> 20: {sign} since the last scale-in" in summaries(service)
+    assert f"-> 20: {sign} after the last scale-in" in summaries(service)
     assert max(service.replicas(since=stepped_at)) == 20
 
 
@@ -131,6 +131,13 @@ def test_a_slow_prometheus_does_not_drive_a_service_to_its_maximum(lost_scrapes)
     service = Threaded(2.0, threads=inf, pods=4).run(300)
     service.lost_scrapes = lost_scrapes
     assert max(service.run(3600).replicas()) < 0.75 * MAX_REPLICAS
+
+
+def test_objectives_are_not_reported_as_met_while_a_scrape_times_out():
+    service = Threaded(2.0, threads=inf, pods=4).run(300)
+    assert service.objectives_met()[-1] is True
+    service.lost_scrapes = 0.4
+    assert service.run(600).objectives_met(since=300).count(True) < 15
 
 
 def test_the_wait_of_scrapes_shows_a_miss_that_the_exporter_hides():

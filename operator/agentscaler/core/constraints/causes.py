@@ -40,7 +40,7 @@ class Cause(Enum):
         Reason.CONSOLIDATING,
         "the capacity of a pod is unknown, so scale-in proceeds in small steps and now stops at {min} replica(s)",
     )
-    UNDONE_STEP = Reason.CAPACITY_TRIAL, "{harm} since the last scale-in, so the service returns to {min} replica(s)"
+    UNDONE_STEP = Reason.CAPACITY_TRIAL, "{harm} after the last scale-in, so the service returns to {min} replica(s)"
     SCRAPE_TIMEOUTS = (
         Reason.CAPACITY_TRIAL,
         "most scrapes time out, as they do when runs wait for a thread, so the operator tests {min} replica(s)",

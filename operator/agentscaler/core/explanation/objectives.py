@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
-from agentscaler.core.estimators import provider
+from agentscaler.core.estimators import provider, scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.fit import is_memory_fixed
@@ -21,6 +21,7 @@ _OF_RUNS = {
     Objective.LATENCY: "Map a histogram with buckets near the target in spec.signals.overrides.latency",
     Objective.ERROR_RATE: "Map counters in spec.signals.overrides.requests and failedRequests",
 }
+_TIMED_OUT = "The scrapes of some pods time out, as they do when runs wait for a thread."
 _AFTER_CRASH = (
     "The agent has recently crashed. Run `kubectl logs --previous` to see why. "
     "If its heap was full, raise the memory limit or spec.tuning.replicas.min."
@@ -71,6 +72,9 @@ def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
     targets = misses.targets(ctx)
     if ctx.is_load_unknown:
         yield from ((name, "See the MetricsAvailable condition.") for name in targets)
+        return
+    if scrapes.timed_out_pods(ctx):
+        yield from ((name, _TIMED_OUT) for name in _OF_RUNS if name in targets)
         return
     # While no run ends, or none succeeds, there is nothing to measure.
     has_runs = ctx.value(SignalName.REQUEST_RATE_60) != 0 and ctx.amount(SignalName.ERROR_RATIO) < 1

@@ -376,7 +376,7 @@ def note_needs(ctx: DecisionContext) -> ControllerState:
     """Record what the load needs now, for the stabilization windows. Consecutive equal values are merged."""
     state, work, longest = ctx.state, ctx.work, max(RECENT_SECONDS, *_windows(ctx))
     if work is not None:
-        size = max(_external_replicas(ctx) or 0, _objective_replicas(ctx))
+        size = max(_external_replicas(ctx) or 0, _objective_replicas(ctx), _unknown_capacity_replicas(ctx))
         required_slots = slots(ctx, work)
     elif ctx.knowledge is Knowledge.EXTERNAL:
         size = _external_replicas(ctx) or 0

@@ -51,7 +51,7 @@ class Harm(StrEnum):
     COMPLETIONS = "fewer runs complete"
     ERRORS = "more runs fail"
     SLOWER = "runs take longer"
-    MISS = "an objective is missed"
+    MISS = "latency exceeds its objective"
 
 
 def learn_served_load(ctx: DecisionContext) -> ServedLoad:
