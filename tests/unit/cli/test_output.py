@@ -216,7 +216,7 @@ def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str
 def test_explain_shows_what_pods_without_a_stated_capacity_have_held() -> None:
     state = ControllerState(capacity=Capacity(counted=False), peak=Peak(3.97), served=ServedLoad(2.14))
     rows = dict(capacity_rows(state, {}, 0))
-    assert rows["Capacity"] == "unknown; the busiest pod was seen to hold 4 runs"
+    assert rows["Capacity"] == "unknown; a pod was seen to hold at least 4 runs"
     assert rows["Served load"].startswith("a mean of 2.1 runs per pod")
 
 

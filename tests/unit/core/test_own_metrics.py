@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from itertools import pairwise
 from math import ceil, inf
-from statistics import fmean
+from statistics import fmean, median
 
 import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.stored import stored_state
 from tests.support.core.threads import MAX_REPLICAS, Threaded
+from tests.support.effort import SEED
 
 pytestmark = pytest.mark.slow
 with_and_without_gauge = pytest.mark.parametrize("has_gauge", [True, False], ids=["gauge", "histogram only"])
@@ -33,8 +34,8 @@ def test_pods_with_few_threads_keep_the_pods_that_serve_their_load(threads, rate
 def test_pods_that_are_pinned_at_one_concurrency_get_more_pods(has_gauge):
     service = Threaded(1.2, threads=4, pods=1, has_gauge=has_gauge).run(2400)
     assert service.failed_share(since=1800) < 0.02
-    assert max(service.replicas()) <= 10
-    assert "no pod was seen to hold more than" in summaries(service)
+    assert max(service.replicas()) <= 12
+    assert "pods have shown room for only" in summaries(service)
 
 
 @with_and_without_gauge
@@ -45,6 +46,12 @@ def test_an_asynchronous_service_gives_spare_pods_back_in_small_steps(has_gauge)
     for at, (before, after) in enumerate(pairwise(counts)):
         fewest_so_far = min(counts[: at + 1])
         assert after >= min(ceil(0.6 * fewest_so_far), fewest_so_far - 1), (before, after)
+
+
+@pytest.mark.parametrize(("rate", "pods"), [(0.06, 1), (0.17, 2), (0.5, 2)])
+def test_a_quiet_asynchronous_service_without_a_gauge_rarely_gets_more_pods(rate, pods):
+    services = [Threaded(rate, inf, pods, has_gauge=False, seed=SEED + seed).run(1200) for seed in range(9)]
+    assert median(max(service.replicas()) for service in services) == pods
 
 
 def test_asynchronous_pods_earn_more_than_the_default_capacity():

@@ -74,7 +74,7 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
 
 def _seen_rows(state: ControllerState) -> Iterator[tuple[str, str]]:
     """Describe the evidence for pods that export only their own metrics."""
-    yield "Capacity", f"unknown; the busiest pod was seen to hold {counted(round(state.peak.runs), 'run')}"
+    yield "Capacity", f"unknown; a pod was seen to hold at least {counted(round(state.peak.runs), 'run')}"
     if served := state.served.runs_per_pod:
         yield "Served load", f"a mean of {served:.2g} runs per pod; scale-in exceeds it only in small steps"
 

@@ -74,8 +74,9 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
         return None  # from now on, pods can be removed again
     if ctx.amount(SignalName.TARGETS_UP) > 0:
         episode = replace(episode, answered_at=ctx.now)
-    if not most_time_out(ctx):
-        return replace(episode, since=None, replicas=min(episode.replicas, ctx.target.replicas))
+    has_user_scaled_in = ctx.current.replicas < ctx.target.replicas
+    if has_user_scaled_in or not most_time_out(ctx):
+        return replace(episode, since=None, replicas=min(episode.replicas, ctx.current.replicas))
     since = ctx.now if episode.since is None else min(episode.since, ctx.now)
     episode = replace(episode, since=since)
     return _with_step(ctx, episode) if _has_lasted(ctx, since) and not starting_pods(ctx) else episode

@@ -78,8 +78,10 @@ def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
         return
     # While no run ends, or none succeeds, there is nothing to measure.
     has_runs = ctx.value(SignalName.REQUEST_RATE_60) != 0 and ctx.amount(SignalName.ERROR_RATIO) < 1
-    for name, remedy in _OF_RUNS.items():
+    is_impossible = any(reason == Reason.SIGNALS_INVALID for reason, _ in ctx.observation.problems)
+    for name, mapping_remedy in _OF_RUNS.items():
         health = ctx.observation.signal(misses.SIGNALS[name]).health
+        remedy = "See the MetricsAvailable condition" if is_impossible else mapping_remedy
         if name in targets and has_runs and health in {Health.EMPTY, Health.INVALID}:
             yield name, f"{remedy}."
         elif name in targets and health in {Health.ERROR, Health.STALE}:

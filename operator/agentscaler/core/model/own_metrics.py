@@ -14,6 +14,8 @@ class Peak:
     runs: float = 0.0
     rose_at: float = 0.0
     """When it last rose clearly."""
+    full_pod_seconds: float = 0.0
+    """For how long pods have been close to it since then, as a sum over the pods. Other times count against it."""
     version: str = ""
     """The version of the pods that held it."""
     released_at: float = 0.0

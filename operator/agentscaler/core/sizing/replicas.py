@@ -255,7 +255,7 @@ def _explain_unknown_capacity(ctx: DecisionContext, replicas: int) -> str:
         return f"with fewer than {needed}, each would get far more load than a pod has served so far"
     held = counted(round(ctx.state.peak.runs), "concurrent run")
     planned = pod_peak.planned_runs(ctx)
-    return f"no pod was seen to hold more than {held}, so the load needs {needed} with a mean of {planned:.1f} each"
+    return f"pods have shown room for only {held}, so the load needs {needed} with a mean of {planned:.1f} each"
 
 
 def _with_reserve(ctx: DecisionContext, work: Work) -> float:
