@@ -1,4 +1,4 @@
-"""Images of agents without Agentscaler code, for the scenarios that put a gate in front of them."""
+"""Images of agents without Agentscaler code, for the scenarios that run them with or without a gate."""
 
 from __future__ import annotations
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 PORTS = {
     "aiecs": 8000,
     "csharp": 8080,
+    "flask": 8000,
     "gunicorn": 8000,
     "langgraph": 8000,
     "openai-go": 8080,

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 NETWORK = "agentscaler"
 PROMETHEUS = Path(__file__).with_name("prometheus.yaml")
 PROMETHEUS_URL = "http://prometheus.monitoring:9090"
+SCRAPE_TIMEOUT_SECONDS = 10
+"""The default of Prometheus. A shorter scrape interval lowers it."""
 READY_SECONDS = 300.0
 NAME_LABEL = "agentscaler.dev/name"
 ATTEMPTS = 4
@@ -148,10 +150,14 @@ class KindCluster(Administrator):
 
     @contextmanager
     def scrape_interval(self, seconds: int) -> Iterator[None]:
-        """Restart Prometheus with another scrape interval, and again with the usual one on exit. Its data is lost."""
+        """Restart Prometheus with another scrape interval, and again with the usual one on exit. Its data is lost.
+
+        The scrape timeout is the one that Prometheus has by default.
+        """
         default = PROMETHEUS.read_text().replace("@IMAGE@", self.images.prometheus)
+        timing = f"scrape_interval: {seconds}s, scrape_timeout: {min(seconds, SCRAPE_TIMEOUT_SECONDS)}s"
         try:
-            self._restart_prometheus(re.sub(r"scrape_interval: \d+s", f"scrape_interval: {seconds}s", default))
+            self._restart_prometheus(re.sub(r"scrape_interval: \d+s, scrape_timeout: \d+s", timing, default))
             yield
         finally:
             self._restart_prometheus(default)
