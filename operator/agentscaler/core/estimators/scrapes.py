@@ -23,8 +23,8 @@ VISIBLE_WAIT_SHARE = 0.1
 """Runs wait noticeably if the mean wait of a scrape exceeds this share of the run time."""
 LONGEST_WAIT_SECONDS = 10.0
 """Prometheus' default scrape timeout. Longer waits are recorded as this long, so run times count up to it."""
-MIN_WAIT_SECONDS = 0.05
-"""Scrapes of an idle pod vary by about this much."""
+MIN_WAIT_SECONDS = 0.2
+"""Scrapes of an idle pod on a busy node vary by about this much."""
 HARMFUL_WAIT_FACTOR = 3.0
 """A wait of this multiple of a noticeable one shows that a scale-in has left too few pods."""
 TIMEOUT_WINDOWS = 0.25

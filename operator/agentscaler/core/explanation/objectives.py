@@ -95,7 +95,7 @@ def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
 def _hidden_wait(ctx: DecisionContext, name: Objective) -> str:
     """Explain a miss of the latency objective that the agent's own histogram does not show."""
     if name is Objective.LATENCY and misses.hidden_wait_seconds(ctx):
-        return "It includes the wait for a thread, which the duration of scrapes shows. "
+        return "Scrapes wait, so runs probably wait for a thread too, which the measured latency omits. "
     return ""
 
 

@@ -183,8 +183,8 @@ def _wakes_on_demand(ctx: DecisionContext) -> bool:
 def _metrics_available(ctx: DecisionContext) -> Condition:
     kind = ConditionType.METRICS_AVAILABLE
     if scrapes.most_time_out(ctx):
-        reason = Reason.TARGETS_DOWN if ctx.knowledge is Knowledge.DEAD else Reason.SIGNALS_PARTIAL
-        return Condition(kind, False, reason, _SCRAPES_TIME_OUT)
+        extent = Reason.TARGETS_DOWN if ctx.knowledge is Knowledge.DEAD else Reason.SIGNALS_PARTIAL
+        return Condition(kind, False, extent, _SCRAPES_TIME_OUT)
     if ctx.knowledge is Knowledge.DEAD:
         return Condition(
             kind, False, Reason.TARGETS_DOWN, "Prometheus reports all scrape targets of these pods as down."

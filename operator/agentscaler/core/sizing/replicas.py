@@ -92,7 +92,8 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         replicas_for(required_slots, each),
     )
     if need > external or (need == 1 and outside is not Reason.WAKING):
-        why = _explain_need(work, need, workers, max(required_slots, work.ahead), proposal.settings.workers)
+        are_workers = proposal.settings.workers in {None, workers} and not ctx.has_unknown_capacity
+        why = _explain_need(work, need, workers, max(required_slots, work.ahead), are_workers=are_workers)
     reason = Reason.BURST if work.surge or work.jumped else outside if need == external else Reason.DEMAND
     if reason is Reason.BACKGROUND_RUNS and need == 1:  # any load needs the first replica
         reason = Reason.DEMAND
@@ -193,12 +194,12 @@ def _queue_limits(ctx: DecisionContext, need: int) -> Iterator[Limit]:
         yield Limit(Cause.SMALL_CHANGE, current, current)
 
 
-def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float, worker_limit: int | None) -> str:
+def _explain_need(work: Work, replicas: int, workers: int, slots_needed: float, *, are_workers: bool) -> str:
     load = f"{work.running:.0f} running and {counted(round(work.queued), 'queued run')}"
     if slots_needed > work.load:  # a queue of short runs needs fewer workers than it has runs
         load += f" ({min(slots_needed, REPLICA_COUNT_BOUND):.0f} with forecast and headroom)"
     each = " each" if replicas > 1 else ""
-    unit = "worker" if worker_limit in {None, workers} else "concurrent run"  # a pod can admit more than it serves
+    unit = "worker" if are_workers else "concurrent run"  # a pod can admit more than it serves
     return f"{load} need {counted(replicas, 'replica')} with {counted(workers, unit)}{each}"
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from math import asin, exp, hypot, inf, log, sqrt
 
 from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.scrapes import MIN_WAIT_SECONDS
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Measurement, Miss, Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS, Health, SignalName
@@ -91,7 +92,7 @@ def hidden_wait_seconds(ctx: DecisionContext) -> float:
     objective, wait = ctx.policy.objectives.latency, ctx.amount(SignalName.SCRAPE_WAIT)
     if objective is None or ctx.state.capacity.counted:
         return 0.0
-    return wait if wait >= HIDDEN_WAIT_SHARE * objective.target_seconds else 0.0
+    return wait if wait >= max(HIDDEN_WAIT_SHARE * objective.target_seconds, MIN_WAIT_SECONDS) else 0.0
 
 
 def _with_hidden_wait(ctx: DecisionContext) -> float | None:
