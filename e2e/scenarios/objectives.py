@@ -175,11 +175,11 @@ def hungry(service: Service) -> None:
 
 
 def faulty(service: Service) -> None:
-    """Every fifth run fails at any load. The service has twice the pods that it needs."""
+    """Every fifth run fails at any load. The service has twice the pods that its stated capacity needs."""
     needed = service.pace.pods
     service.start(2, 2.0, {}, FAIL_EVERY=5)
     service.wait("a trial of more pods", lambda: "ErrorObjective" in service.reasons and service.replicas > 2 * needed)
-    service.patch({"tuning": {"replicas": {"min": needed}}})
+    service.patch({"tuning": {"replicas": {"min": needed}, "workers": {"initial": 8}}})
     service.wait("all extra pods returned", lambda: service.replicas == needed and "errorRate" in service.missed)
     assert service.error_ratio() > 0.1
     assert condition(service.cluster, service.namespace, service.name, "ObjectivesMet")["status"] == "False"

@@ -28,7 +28,7 @@ pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 BLOCKS = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/how-to/custom-metrics.md").read_text(), re.DOTALL)
 SPECS = {
     library: yaml.safe_load(block)["spec"]
-    for library, block in zip(("fastapi", "spring", "aspnet", "istio"), BLOCKS, strict=True)
+    for library, block in zip(("fastapi", "flask", "spring", "aspnet", "istio"), BLOCKS, strict=True)
 } | {"otel": {"framework": "opentelemetry"}}
 USUAL, SLOW = {10.0: 0.0, 30.0: 1.0, 60.0: 1.0}, {10.0: 0.0, 30.0: 0.0, 60.0: 0.1}
 
@@ -43,6 +43,10 @@ def export(
         if library == "fastapi":
             status = f"{code[0]}xx" if grouped else code
             stage.counter("http_requests_total", rate, {**at, "method": method, "status": status})
+        elif library == "flask":
+            labels = {**at, "method": method, "status": code}
+            stage.counter("flask_http_request_total", rate, labels)
+            stage.histogram("flask_http_request_duration_seconds", rate, shares, seconds, labels)
         elif library == "spring":
             labels = {**at, "method": method, "status": code}
             stage.histogram("http_server_requests_seconds", rate, shares, seconds, labels)
