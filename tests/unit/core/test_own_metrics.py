@@ -133,11 +133,11 @@ def test_a_wrong_port_adds_no_pods():
     assert set(service.replicas()) == {4}
 
 
-@pytest.mark.parametrize("lost_scrapes", [0.3, 0.7])
+@pytest.mark.parametrize("lost_scrapes", [0.3, 0.7, 0.96])
 def test_a_slow_prometheus_does_not_drive_a_service_to_its_maximum(lost_scrapes):
     service = Threaded(2.0, threads=inf, pods=4).run(300)
     service.lost_scrapes = lost_scrapes
-    assert max(service.run(3600).replicas()) < 0.75 * MAX_REPLICAS
+    assert max(service.run(3600).replicas()) < 0.6 * MAX_REPLICAS
 
 
 def test_objectives_are_not_reported_as_met_while_a_scrape_times_out():

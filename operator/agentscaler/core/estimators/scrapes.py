@@ -3,10 +3,10 @@
 An exporter's timer starts when a thread takes the request. A scrape on the agent's port waits in the same queue, and
 Prometheus records how long it takes. When the queue is longer than the scrape timeout, all metrics disappear.
 
-Invariant: scrapes that time out add pods more than once only if that helped, or if readiness probes fail too.
+Invariant: scrapes that time out add at most two steps of pods, unless more runs complete or readiness probes fail too.
 
-For example, the scrapes of 4 pods time out, so the service gets 6. If the new pods answer until they are overloaded
-too, it gets 12. If a NetworkPolicy blocks Prometheus, they never answer, and the service stays at 6.
+For example, the scrapes of 4 pods time out, so the service gets 6. If a NetworkPolicy blocks Prometheus, the new pods
+never answer, and the service stays at 6. If they answer and then stop too, it gets 12.
 """
 
 from __future__ import annotations
@@ -33,6 +33,8 @@ FIRST_STEP, STEP = 1.5, 2.0
 """The factors by which the pods grow before and after it is known that the load causes the timeouts."""
 MIN_ADDED_PODS = 2
 """A step adds at least this many pods. A single new pod is often overloaded before its first scrape."""
+MORE_COMPLETIONS = 1.5
+"""Pods have helped if the completed runs per second have grown by this factor. Lost scrapes only lower that rate."""
 
 
 def wait_shows(ctx: DecisionContext) -> bool:
@@ -57,6 +59,12 @@ def most_time_out(ctx: DecisionContext) -> bool:
     return 2 * timed_out_pods(ctx) > ctx.target.replicas > 0
 
 
+def may_be_unrelated(ctx: DecisionContext) -> bool:
+    """Return whether most scrapes time out, and nothing else shows that the load is the cause."""
+    episode = ctx.state.scrape_timeouts
+    return most_time_out(ctx) and (episode is None or not _shows_load(ctx, episode))
+
+
 def trial_replicas(ctx: DecisionContext) -> int:
     """Return the replicas that are being tested against the timeouts, or 0."""
     episode = ctx.state.scrape_timeouts
@@ -69,11 +77,14 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
     serves_requests = not ctx.state.capacity.counted and ctx.policy.replicas.queue is None
     if episode is None and not (serves_requests and most_time_out(ctx)):
         return None
-    episode = episode or ScrapeTimeouts(since=None)
+    if episode is None:
+        usual_rate = ctx.observation.signal(SignalName.REQUEST_RATE_300).value or 0.0
+        episode = ScrapeTimeouts(since=None, rate_before=usual_rate, highest_rate=usual_rate)
     if ctx.knowledge is Knowledge.KNOWN and ctx.known_for_seconds >= ctx.policy.window_seconds:
         return None  # from now on, pods can be removed again
     if ctx.amount(SignalName.TARGETS_UP) > 0:
-        episode = replace(episode, answered_at=ctx.now)
+        rate = ctx.observation.at_least(SignalName.REQUEST_RATE_120) or 0.0
+        episode = replace(episode, answered_at=ctx.now, highest_rate=max(episode.highest_rate, rate))
     has_user_scaled_in = ctx.current.replicas < ctx.target.replicas
     if has_user_scaled_in or not most_time_out(ctx):
         return replace(episode, since=None, replicas=min(episode.replicas, ctx.current.replicas))
@@ -84,15 +95,19 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
 
 def _with_step(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
     """Return the episode with more pods, unless the last ones made no difference."""
-    is_first = episode.replicas == 0
-    # A blocked network lets no new pod answer, and a slow Prometheus does not stop getting answers all at once.
-    new_pods_filled = not is_first and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
-    is_load = new_pods_filled or _probes_fail(ctx)
-    if not (is_first or is_load) or ctx.policy.state_in_memory:
+    # A blocked network lets no new pod answer. A slow metrics page lets one answer by luck, so that counts only once.
+    new_pods_filled = episode.steps == 1 and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
+    is_load = new_pods_filled or _shows_load(ctx, episode)
+    if (episode.steps and not is_load) or ctx.policy.state_in_memory:
         return episode
     replicas = ctx.target.replicas
-    stepped = ceil((STEP if is_load else FIRST_STEP) * replicas)
-    return ScrapeTimeouts(ctx.now, max(stepped, replicas + MIN_ADDED_PODS))
+    stepped = max(ceil((STEP if is_load else FIRST_STEP) * replicas), replicas + MIN_ADDED_PODS)
+    return ScrapeTimeouts(ctx.now, episode.highest_rate, episode.highest_rate, episode.steps + 1, stepped)
+
+
+def _shows_load(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
+    """Return whether something other than the scrapes shows that the pods are overloaded."""
+    return _probes_fail(ctx) or episode.highest_rate > MORE_COMPLETIONS * episode.rate_before
 
 
 def _has_lasted(ctx: DecisionContext, since: float) -> bool:

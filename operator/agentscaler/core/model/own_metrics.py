@@ -68,6 +68,10 @@ class ScrapeTimeouts:
 
     since: float | None
     """Since when most scrapes have timed out without interruption; None if they do not at the moment."""
+    rate_before: float = 0.0
+    highest_rate: float = 0.0
+    """The completed runs per second before the last step, and the highest lower bound of them since."""
+    steps: int = 0
     replicas: int = 0
     """The replicas of the last step; 0 before the first."""
     answered_at: float | None = None

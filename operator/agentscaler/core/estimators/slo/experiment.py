@@ -147,6 +147,8 @@ def _add(ctx: DecisionContext, state: Experiment, lasting: tuple[Measurement, ..
     wanted = min(max(step * had, had + 1.0), _most_useful(ctx))
     if min(round(wanted), ctx.policy.replicas.max) <= ctx.current.replicas or ctx.policy.state_in_memory:
         return state
+    if scrapes.may_be_unrelated(ctx):  # those timeouts have their own test, which is bounded
+        return state
     attempt = Attempt(ctx.now, True, state.pods_per_rate, lasting, ctx.amount(SignalName.SERVICE_TIME))
     attempt = replace(attempt, wait_seconds=misses.hidden_wait_seconds(ctx))
     if state.before_miss is None and state.usual is not None and usual.is_established(ctx, state.usual):
