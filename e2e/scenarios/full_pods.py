@@ -188,10 +188,16 @@ def agent_deployment(service: Service, pace: Pace) -> dict[str, Any]:
     }
 
 
+def start(cluster: KindCluster, namespace: str, every_service: list[Service]) -> None:
+    """Start the pods of all services before any load, because so many starting pods slow down the running ones."""
+    for service in every_service:
+        cluster.apply(workload.in_namespace(namespace, deployment(service), load_balancer(service)))
+    for service in every_service:
+        wait_pods(cluster, namespace, f"app={service.name}", service.pods)
+
+
 def adopt_under_load(cluster: KindCluster, namespace: str, service: Service, pace: Pace) -> history.History:
-    """Start a service and its clients, let the operator adopt it, and record what happens."""
-    cluster.apply(workload.in_namespace(namespace, deployment(service), load_balancer(service)))
-    wait_pods(cluster, namespace, f"app={service.name}", service.pods)
+    """Start the clients of a service, let the operator adopt it, and record what happens."""
     load = PodLoad(
         cluster,
         namespace,
@@ -249,6 +255,7 @@ def play(cluster: KindCluster, namespace: str, pace: Pace) -> None:
             raise AssertionError("\n".join([f"{service.name}:", *found, timeline]))
 
     every_service = services(pace)
+    start(cluster, namespace, every_service)
     with ThreadPoolExecutor(len(every_service)) as pool:
         futures = [pool.submit(run, service) for service in every_service]
     if errors := [error for each in futures if (error := each.exception())]:
