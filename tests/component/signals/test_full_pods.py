@@ -110,5 +110,13 @@ async def test_the_load_of_the_busiest_pod_follows_the_duration_metric(url: str,
     assert (await observe(url, "losing")).signal(name).health is Health.PARTIAL
 
 
+async def test_the_recent_run_time_follows_the_duration_metric(url: str) -> None:
+    assert (await observe(url, "waits")).value(S.SERVICE_TIME_120) == pytest.approx(
+        (await observe(url, "waits")).value(S.SERVICE_TIME)
+    )
+    overrides = (Override("duration", histogram("run_milliseconds", scale=0.001)),)
+    assert (await observe(url, "mapped", overrides=overrides)).value(S.SERVICE_TIME_120) == pytest.approx(8)
+
+
 async def test_an_object_with_a_gate_has_none_of_these_signals(url: str) -> None:
     assert not WITHOUT_GATE & (await observe(url, "waits", gated=True)).signals.keys()

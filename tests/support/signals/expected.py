@@ -8,6 +8,7 @@ PODS = ("researcher-5d9c7b-bcdfg", "researcher-5d9c7b-fghjk")
 WITHOUT_GATE = {
     SignalName.TARGETS_TIMED_OUT,
     SignalName.SCRAPE_WAIT,
+    SignalName.SERVICE_TIME_120,
     SignalName.BUSIEST_POD_LOAD_60,
     SignalName.BUSIEST_POD_LOAD_300,
 }
