@@ -16,6 +16,7 @@ from agentscaler.simulate import product
 from agentscaler.simulate.engine.model import GIBIBYTE, Variant, Workers
 from agentscaler.simulate.run import Timeline, play, prepare
 from agentscaler.simulate.traces.recording import Trace
+from tests.support.signals.expected import WITHOUT_GATE
 
 pytestmark = [pytest.mark.slow, pytest.mark.simulator]
 
@@ -30,7 +31,7 @@ NOT_SIMULATED = {
     SignalName.BYPASSING: "it only keeps a service from sleeping",
     SignalName.EXTRA_RUN_RATE: "simulated runs are not nested",
     SignalName.SPARE_WORKERS: "simulated runs have no clients",
-}
+} | dict.fromkeys(WITHOUT_GATE, "the simulated service has a gate; the benchmark without one supplies them itself")
 
 
 def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.MonkeyPatch) -> None:
