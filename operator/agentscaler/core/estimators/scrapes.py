@@ -29,8 +29,10 @@ HARMFUL_WAIT_FACTOR = 3.0
 """A wait of this multiple of a noticeable one shows that a scale-in has left too few pods."""
 TIMEOUT_WINDOWS = 0.25
 """Most scrapes have to time out for this many metrics windows, which is three scrapes by default, before each step."""
-FIRST_STEP, STEP = 1.5, 2.0
-"""The factors by which the pods grow before and after it is known that the load causes the timeouts."""
+FIRST_STEP = 1.5
+"""The factor by which the pods grow while the cause of the timeouts is unknown."""
+STEP = 2.0
+"""The factor by which the pods grow once something shows that the load causes the timeouts."""
 MIN_ADDED_PODS = 2
 """A step adds at least this many pods. A single new pod is often overloaded before its first scrape."""
 MORE_COMPLETIONS = 1.5

@@ -48,7 +48,8 @@ RUN_TIME_SQUARES = 1.3
 
 def learn_peak(ctx: DecisionContext) -> Peak:
     """Raise the peak to the concurrency of the busiest pod. A new version starts without one."""
-    old, version = ctx.state.peak, ctx.target.version or ctx.state.peak.version
+    old = ctx.state.peak
+    version = ctx.target.version or old.version
     if not ctx.has_unknown_capacity or ctx.work is None:
         return old
     if old.version not in {"", version} or ctx.target.old_ready_replicas:

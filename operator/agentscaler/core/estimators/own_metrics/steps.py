@@ -81,7 +81,8 @@ def fewest_replicas(ctx: DecisionContext) -> int:
     """Return the fewest replicas that a scale-in may leave now, or 0 if this rule does not apply."""
     if not ctx.has_unknown_capacity or ctx.work is None:
         return 0
-    served, current = ctx.state.served, ctx.current.replicas
+    served = ctx.state.served
+    current = ctx.current.replicas
     fewest = min(_replicas_for_served_load(ctx, served), current)
     if began := experiment.replicas_before_futile_test(ctx):
         fewest = min(fewest, began)
@@ -113,7 +114,8 @@ def _may_step(ctx: DecisionContext, served: ServedLoad) -> bool:
 
 
 def _for_version(ctx: DecisionContext) -> ServedLoad:
-    served, version = ctx.state.served, ctx.target.version
+    served = ctx.state.served
+    version = ctx.target.version
     if not version or version == served.version:
         return served
     return ServedLoad(KEPT_AFTER_RELEASE * served.runs_per_pod, version=version)

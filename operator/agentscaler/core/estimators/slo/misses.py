@@ -89,7 +89,8 @@ def hidden_wait_seconds(ctx: DecisionContext) -> float:
 
     A scrape on the agent's port waits in the same queue as a run.
     """
-    objective, wait = ctx.policy.objectives.latency, ctx.amount(SignalName.SCRAPE_WAIT)
+    objective = ctx.policy.objectives.latency
+    wait = ctx.amount(SignalName.SCRAPE_WAIT)
     if objective is None or ctx.state.capacity.counted:
         return 0.0
     return wait if wait >= max(HIDDEN_WAIT_SHARE * objective.target_seconds, MIN_WAIT_SECONDS) else 0.0
@@ -102,7 +103,8 @@ def _with_hidden_wait(ctx: DecisionContext) -> float | None:
     longest, so the two excesses over the mean add like independent errors. For example, runs with a mean of 10 s and a
     p95 of 20 s that wait 3 s on average have a p95 of 10 + 3 + hypot(10, 9) = 26 s.
     """
-    objective, wait = ctx.policy.objectives.latency, hidden_wait_seconds(ctx)
+    objective = ctx.policy.objectives.latency
+    wait = hidden_wait_seconds(ctx)
     # A pod whose scrape has timed out makes these signals Partial.
     mean_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME)
     if objective is None or not mean_seconds:
