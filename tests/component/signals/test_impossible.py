@@ -67,6 +67,10 @@ def add_counters(stage: Stage) -> None:
     add_counter(stage, "starved", lambda at: at * (0.1 if at % 60 == 30 else 0.9))
     add_counter(stage, "restarted", lambda at: at if at < 1200 else at - 1190)
     add_counter(stage, "looping", lambda at: 14 - at % 135 / 45 + at % 45, up=lambda at: float(at % 45 != 30))
+    target = add_counter(
+        stage, "overloaded", lambda at: at / 2 + 40 * (at % 60 == 0), up=lambda at: float(at % 60 != 30)
+    )
+    stage.series("scrape_duration_seconds", target, lambda at: 10.0 if at % 60 == 30 else 4.0, first=SECONDS)
     target = add_counter(stage, "recycled", lambda at: 10 + at % 30)
     stage.series("process_start_time_seconds", target, lambda at: NOW - SECONDS + at - at % 30 - 10, first=SECONDS)
     target = add_counter(stage, "alternating", lambda at: at / 2 + 40 * (at % 30 == 0))
@@ -137,7 +141,7 @@ HONEST = (
     *("steady", "long", "minutes", "starting", "falling", "piling", "hanging", "half-hanging", "rarely-hanging"),
     *("rarely-used", "quick"),
 )
-IMPOSSIBLE = ("balanced", "uneven", "starved", "alternating", "leaking", "streaming")
+IMPOSSIBLE = ("balanced", "uneven", "starved", "alternating", "overloaded", "leaking", "streaming")
 POST = ("http_request_method", "POST")
 MAPPED = (Override("duration", histogram(HISTOGRAM, POST)), Override("requests", counter(f"{HISTOGRAM}_count", POST)))
 
@@ -190,7 +194,7 @@ def test_one_jump_is_found_at_once_and_for_as_long_as_it_inflates_a_rate(seen: S
     assert found == list(range(1200, 1800, 60))
 
 
-@pytest.mark.parametrize("workload", ["starved", "alternating"])
+@pytest.mark.parametrize("workload", ["starved", "alternating", "overloaded"])
 def test_counters_that_keep_jumping_give_no_rate_error_ratio_or_latency(seen: Seen, workload: str) -> None:
     assert set(times_of(JUMPING_COUNTERS, seen[workload])) >= set(range(240, SECONDS, 60))
     last = seen[workload][SECONDS]

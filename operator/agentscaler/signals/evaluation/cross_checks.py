@@ -88,7 +88,7 @@ def withdraw_impossible(signals: dict[S, Signal], evidence: Evidence) -> str:
     if S.SCRAPE_WAIT not in signals:  # The gate is one process, and times whole runs.
         return ""
     if (evidence.row(JUMPING_PODS, like=S.REQUEST_RATE_60) or 0) > evidence.restarted_pods:
-        _withdraw_counters(signals)
+        withdraw_counters(signals)
         return JUMPING_COUNTERS
     in_flight, durations = evidence.readings[S.IN_FLIGHT], evidence.readings[S.SERVICE_TIME]
     if in_flight.scope > durations.scope and not signals[S.IN_FLIGHT].derived:
@@ -139,7 +139,8 @@ def _leaks(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
     return keeps_completing and not piles_up and floor > LEAK_FACTOR * explained + LEAK_RUNS + failed
 
 
-def _withdraw_counters(signals: dict[S, Signal]) -> None:
+def withdraw_counters(signals: dict[S, Signal]) -> None:
+    """Replace the signals that are wrong if several processes answer the scrapes in turn."""
     why = "the counters of a pod jump backwards"
     from_counters = [*_OF_COUNTERS, *([S.IN_FLIGHT] if signals[S.IN_FLIGHT].derived else [])]
     for name in from_counters:

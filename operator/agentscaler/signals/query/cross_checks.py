@@ -8,7 +8,7 @@ from agentscaler.catalog.metrics import Metric, MetricKind, Metrics, gauge
 from agentscaler.core.model.observation import RATE_SECONDS
 from agentscaler.signals.query.item import Item, along
 from agentscaler.signals.query.promql import Dialect
-from agentscaler.signals.query.scrapes import UP
+from agentscaler.signals.query.scrapes import SCRAPE_DURATION, TIMED_OUT_SECONDS, UP
 
 JUMPING_PODS: Final = "jumpingPods"
 """Row with the number of pods whose counter of runs has jumped backwards without a sign of a restart."""
@@ -19,7 +19,7 @@ CHECKED_SECONDS: Final = 600
 REPEATED_JUMPS: Final = 3
 """This many jumps without any sign of a restart are no restarts. The kubelet delays a third restart by 20 s."""
 JUMPS_PER_OUTAGE: Final = 3
-"""The jumps that one series of failed scrapes explains. In a crash loop, some restarts fall between two scrapes."""
+"""The jumps that one series of refused scrapes explains. In a crash loop, some restarts fall between two scrapes."""
 RESTARTED_SHARE: Final = 0.3
 """A counter that keeps more than this share of its highest value has not restarted, or lived for three scrapes."""
 FEW_RUNS: Final = 3
@@ -42,7 +42,7 @@ def jumping_pods(m: Metrics, d: Dialect) -> list[Item]:
     histograms = [each for each in counters if each.kind is MetricKind.HISTOGRAM]
     if histograms:
         resets = d.either(resets, _over(d, "resets", histograms, CHECKED_SECONDS, suffix=""))
-    outages = d.over("resets", UP, CHECKED_SECONDS)
+    outages = _refusals(d)
     jumps = f"({d.per_pod(resets, within='max')} - {JUMPS_PER_OUTAGE} * {d.per_pod(outages, within='max')})"
     windows = sorted({d.server.window(int(RATE_SECONDS)), CHECKED_SECONDS})
     stayed_high = d.per_pod(" or ".join(_stayed_high(d, counters, window) for window in windows), within="max")
@@ -59,6 +59,16 @@ def in_flight_floor(m: Metrics, d: Dialect) -> list[Item]:
     lowest = d.lowest(m.in_flight, CHECKED_SECONDS)
     lasting = f"({lowest} and {d.value(m.in_flight)} and {d.earlier(m.in_flight, CHECKED_SECONDS)})"
     return [Item(IN_FLIGHT_FLOOR, frozenset({"in_flight"}), d.per_object("sum", d.per_pod(lasting)))]
+
+
+def _refusals(d: Dialect) -> str:
+    """Return how often each target has stopped answering, or 0 if it has timed out.
+
+    A process that restarts refuses a scrape at once. One that lets a scrape time out is overloaded, and still runs.
+    """
+    outages = d.over("resets", UP, CHECKED_SECONDS)
+    timed_out = f"({d.over('max_over_time', SCRAPE_DURATION, CHECKED_SECONDS)} >= {TIMED_OUT_SECONDS})"
+    return f"(({outages} unless {timed_out}) or (0 * {outages}))"
 
 
 def _stayed_high(d: Dialect, counters: list[Metric], window: int) -> str:
