@@ -278,14 +278,20 @@ def _load(e: Explanation) -> list[tuple[str, str]]:
     if forecast is not None:
         horizon = f" in {forecast['lead_seconds']:.0f} s"
         duration = f", {forecast['service_seconds']:.3g} s each on average" if forecast["service_seconds"] else ""
+        is_unknown = not forecast["arrival_rate"] and not _is_trusted(e, SignalName.REQUEST_RATE_60)
+        rate = "unknown" if is_unknown else f"{forecast['arrival_rate']:.3g} runs/s"
         rows += [
             ("Runs now", f"{forecast['busy_runs']:.4g} in flight, {forecast['queued_runs']:.4g} queued"),
-            ("Throughput", f"{forecast['arrival_rate']:.3g} runs/s{duration}"),
+            ("Throughput", f"{rate}{duration}"),
         ]
     rows.append(("Forecast", f"{e.demand_runs:.1f} concurrent runs{horizon}, when a new pod could be ready"))
     if e.margin_runs is not None:
         rows.append(("Headroom", f"{e.margin_runs:.1f} workers above the sustained load"))
     return rows
+
+
+def _is_trusted(e: Explanation, name: SignalName) -> bool:
+    return any(each.name == name and each.health in {"Fresh", "Idle"} for each in e.signals)
 
 
 def _fresh(e: Explanation) -> dict[str, float]:
