@@ -19,6 +19,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
+from agentscaler.signals.evaluation.cross_checks import withdraw_counters
 from agentscaler.signals.evaluation.derived import running_work
 from tests.support.effort import SEED
 
@@ -60,6 +61,9 @@ class Threaded:
     lost_scrapes: float = 0.0
     """The share of the scrapes that time out whatever the pod does."""
     refuses_scrapes: bool = False
+    refuses_runs: bool = False
+    """Whether a pod without a free thread refuses a run, without counting it."""
+    has_jumping_counters: bool = False
     workers: dict[str, int] = field(default_factory=dict)
     image: str = "agent:1"
     seed: int = SEED
@@ -122,6 +126,8 @@ class Threaded:
         while pod.waiting and len(pod.running) < self.threads:
             ends = self.now + self._random.lognormvariate(log(self.seconds) - 0.125, 0.5)
             pod.running.append(Run(pod.waiting.popleft(), self.now, ends, self._random.random() < self.error_ratio))
+        while pod.waiting and self.refuses_runs:
+            self.clients.append((pod.waiting.popleft(), inf))
         while pod.ended and pod.ended[0].ends <= self.now - 600:
             pod.ended.popleft()
 
@@ -150,6 +156,8 @@ class Threaded:
                 signals[name] = Signal(None, Health.IDLE, at) if value is None else Signal(value, health, at)
             if not self.has_gauge and (derived := running_work(signals)):
                 signals[S.IN_FLIGHT] = derived
+            if self.has_jumping_counters:
+                withdraw_counters(signals)
         return Observation(at, signals, counts_cohorts=False)
 
     def _exported(self, answering):

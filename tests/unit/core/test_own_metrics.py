@@ -77,7 +77,7 @@ def until_first_step(service):
 @pytest.mark.parametrize(
     ("change", "sign"),
     [
-        ({"rate": 1.0}, "fewer runs complete"),
+        ({"threads": 2, "refuses_runs": True}, "fewer runs complete"),
         ({"error_ratio": 0.1}, "more runs fail"),
         ({"lost_scrapes": 0.3}, "scrapes wait or time out"),
     ],
@@ -90,6 +90,12 @@ def test_a_step_is_undone_if_clients_suffer_after_it(change, sign):
     service.run(120)
     assert f"-> 20: {sign} after the last scale-in" in summaries(service)
     assert max(service.replicas(since=stepped_at)) == 20
+
+
+def test_a_step_stands_if_fewer_runs_complete_because_the_load_has_ended():
+    service = until_first_step(Threaded(4.0, threads=inf, pods=20))
+    service.rate = 0.1
+    assert "after the last scale-in" not in summaries(service.run(300))
 
 
 def test_a_service_returns_to_its_served_load_after_a_burst_without_steps():
@@ -119,7 +125,15 @@ def test_a_burst_that_stops_the_scrapes_gets_pods(workers):
     service = Threaded(0.4, threads=4, pods=2, scrapes_queue=True, workers=workers).run(600)
     service.rate = 3.0
     assert service.run(1200).failed_share(since=1500) < 0.01
-    assert "most scrapes time out" in summaries(service)
+    assert "scrapes time out or wait long" in summaries(service)
+
+
+def test_scrapes_that_wait_get_pods_although_the_counters_are_impossible():
+    service = Threaded(0.4, threads=3, pods=3, seconds=5.0, scrapes_queue=True, has_jumping_counters=True).run(600)
+    assert set(service.replicas()) == {3}
+    service.rate = 1.9
+    assert service.run(1800).failed_share(since=1200) == 0
+    assert 5 <= max(service.replicas()) <= 10
 
 
 def test_scrapes_that_never_arrive_add_one_step():

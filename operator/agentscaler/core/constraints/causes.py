@@ -43,7 +43,7 @@ class Cause(Enum):
     UNDONE_STEP = Reason.CAPACITY_TRIAL, "{harm} after the last scale-in, so the service returns to {min} replica(s)"
     SCRAPE_TIMEOUTS = (
         Reason.CAPACITY_TRIAL,
-        "most scrapes time out, as they do when runs wait for a thread, so the operator tests {min} replica(s)",
+        "scrapes time out or wait long, as they do when runs wait for a thread, so the operator tests {min} replica(s)",
     )
     PENDING_PODS = Reason.DEMAND, "the load no longer needs the pods that are still Pending"
     FAILING_PROVIDER = (

@@ -15,7 +15,7 @@ from math import ceil
 
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext, Knowledge
-from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.own_metrics import ScrapeTimeouts
 from agentscaler.core.model.values import replace
 
@@ -46,8 +46,7 @@ def wait_shows(ctx: DecisionContext) -> bool:
 
 def wait_hurts(ctx: DecisionContext) -> bool:
     """Return whether scrapes wait for a large part of a run time, or a serving pod does not answer in time."""
-    is_long = ctx.amount(SignalName.SCRAPE_WAIT) > HARMFUL_WAIT_FACTOR * _visible_wait_seconds(ctx)
-    return is_long or timed_out_pods(ctx) > 0
+    return _wait_is_long(ctx) or timed_out_pods(ctx) > 0
 
 
 def timed_out_pods(ctx: DecisionContext) -> float:
@@ -77,7 +76,7 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
     """Follow an episode of timeouts, and add a step of pods when one is due."""
     episode = ctx.state.scrape_timeouts
     serves_requests = not ctx.state.capacity.counted and ctx.policy.replicas.queue is None
-    if episode is None and not (serves_requests and most_time_out(ctx)):
+    if episode is None and not (serves_requests and _need_test(ctx)):
         return None
     if episode is None:
         usual_rate = ctx.observation.signal(SignalName.REQUEST_RATE_300).value or 0.0
@@ -88,11 +87,21 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
         rate = ctx.observation.at_least(SignalName.REQUEST_RATE_120) or 0.0
         episode = replace(episode, answered_at=ctx.now, highest_rate=max(episode.highest_rate, rate))
     has_user_scaled_in = ctx.current.replicas < ctx.target.replicas
-    if has_user_scaled_in or not most_time_out(ctx):
+    if has_user_scaled_in or not _need_test(ctx):
         return replace(episode, since=None, replicas=min(episode.replicas, ctx.current.replicas))
     since = ctx.now if episode.since is None else min(episode.since, ctx.now)
     episode = replace(episode, since=since)
     return _with_step(ctx, episode) if _has_lasted(ctx, since) and not starting_pods(ctx) else episode
+
+
+def _need_test(ctx: DecisionContext) -> bool:
+    """Return whether scrapes suggest an overload that the agent's metrics cannot show: they are lost or impossible."""
+    has_invalid_counters = ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.INVALID
+    return most_time_out(ctx) or (has_invalid_counters and _wait_is_long(ctx))
+
+
+def _wait_is_long(ctx: DecisionContext) -> bool:
+    return ctx.amount(SignalName.SCRAPE_WAIT) > HARMFUL_WAIT_FACTOR * _visible_wait_seconds(ctx)
 
 
 def _with_step(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:

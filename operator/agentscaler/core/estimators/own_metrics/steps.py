@@ -16,7 +16,7 @@ from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
 from agentscaler.core.estimators.slo import experiment, misses, pauses
 from agentscaler.core.estimators.slo.means import is_slower_than, mean_load, run_seconds
-from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.experiment import Miss, Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
 from agentscaler.core.model.own_metrics import GoodPeriod, ScaleInStep, ServedLoad
@@ -180,6 +180,9 @@ def _is_usual(ctx: DecisionContext, miss: Miss) -> bool:
 
 def _harm(ctx: DecisionContext, step: ScaleInStep) -> Harm | None:
     """Return the first sign that clients suffer from a step."""
+    # When a burst ends, completions fall and its last runs are the slowest. Full pods would exceed the served load.
+    if ctx.knowledge is Knowledge.KNOWN and _replicas_for_served_load(ctx, ctx.state.served) <= ctx.serving_pods:
+        return None
     signs = (
         (scrapes.wait_hurts(ctx), Harm.SCRAPES),
         (_completes_fewer(ctx, step), Harm.COMPLETIONS),
