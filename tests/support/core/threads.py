@@ -64,6 +64,8 @@ class Threaded:
     refuses_runs: bool = False
     """Whether a pod without a free thread refuses a run, without counting it."""
     has_jumping_counters: bool = False
+    has_probe: bool = False
+    """Whether a pod is reported as not ready while a long queue delays its readiness probe. It still gets runs."""
     workers: dict[str, int] = field(default_factory=dict)
     image: str = "agent:1"
     seed: int = SEED
@@ -182,8 +184,15 @@ class Threaded:
 
     def _decide(self):
         staying, ready = [pod for pod in self._pods if not pod.is_leaving], self._ready()
+        failing = [pod for pod in ready if self.has_probe and len(pod.waiting) > 3 * self.threads]
+        ready = [pod for pod in ready if pod not in failing]
         listed = tuple(
-            Pod(pod.name, EPOCH + pod.created, EPOCH + pod.created + STARTUP_SECONDS if pod in ready else None)
+            Pod(
+                pod.name,
+                EPOCH + pod.created,
+                EPOCH + pod.created + STARTUP_SECONDS if pod in ready else None,
+                was_ready=pod in failing,
+            )
             for pod in staying
         )
         target = Target(

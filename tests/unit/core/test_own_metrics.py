@@ -38,6 +38,12 @@ def test_pods_that_are_pinned_at_one_concurrency_get_more_pods(has_gauge):
     assert "pods have shown room for only" in summaries(service)
 
 
+def test_failing_probes_show_a_full_pod_that_has_no_gauge_and_a_metrics_port():
+    service = Threaded(1.2, threads=4, pods=1, has_gauge=False, has_probe=True).run(1500)
+    assert service.failed_share(since=900) < 0.02
+    assert max(service.replicas()) <= 12
+
+
 @with_and_without_gauge
 def test_an_asynchronous_service_gives_spare_pods_back_in_small_steps(has_gauge):
     service = Threaded(2.0, threads=inf, pods=16, has_gauge=has_gauge).run(3600)

@@ -60,6 +60,11 @@ def most_time_out(ctx: DecisionContext) -> bool:
     return 2 * timed_out_pods(ctx) > ctx.target.replicas > 0
 
 
+def probes_fail(ctx: DecisionContext) -> bool:
+    """Return whether at least half of the pods have lost their readiness. A probe waits in the same queue too."""
+    return 2 * sum(pod.was_ready for pod in ctx.target.pods) >= ctx.target.replicas
+
+
 def may_be_unrelated(ctx: DecisionContext) -> bool:
     """Return whether most scrapes time out, and nothing else shows that the load is the cause."""
     episode = ctx.state.scrape_timeouts
@@ -118,16 +123,11 @@ def _with_step(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
 
 def _shows_load(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
     """Return whether something other than the scrapes shows that the pods are overloaded."""
-    return _probes_fail(ctx) or episode.highest_rate > MORE_COMPLETIONS * episode.rate_before
+    return probes_fail(ctx) or episode.highest_rate > MORE_COMPLETIONS * episode.rate_before
 
 
 def _has_lasted(ctx: DecisionContext, since: float) -> bool:
     return ctx.now - since >= TIMEOUT_WINDOWS * ctx.policy.window_seconds
-
-
-def _probes_fail(ctx: DecisionContext) -> bool:
-    """Return whether at least half of the pods have lost their readiness."""
-    return 2 * sum(pod.was_ready for pod in ctx.target.pods) >= ctx.target.replicas
 
 
 def _visible_wait_seconds(ctx: DecisionContext) -> float:
