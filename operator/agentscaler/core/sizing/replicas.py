@@ -337,7 +337,9 @@ def _tolerance(ctx: DecisionContext, *, up: bool) -> float:
     if behavior is not None:
         tolerance = (behavior.scale_up if up else behavior.scale_down).tolerance
         return HPA_TOLERANCE if tolerance is None else tolerance
-    return 0.0 if up or experiment.removes_pods(ctx) else min(BAND * len(changes), MAX_BAND)
+    # These scale-ins are small on purpose, and each has waited for the result of the previous one.
+    is_planned_step = experiment.removes_pods(ctx) or steps.may_step(ctx)
+    return 0.0 if up or is_planned_step else min(BAND * len(changes), MAX_BAND)
 
 
 def _windows(ctx: DecisionContext) -> tuple[float, float]:

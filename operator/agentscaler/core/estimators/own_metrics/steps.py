@@ -86,9 +86,18 @@ def fewest_replicas(ctx: DecisionContext) -> int:
     fewest = min(_replicas_for_served_load(ctx, served), current)
     if began := experiment.replicas_before_futile_test(ctx):
         fewest = min(fewest, began)
-    if _may_step(ctx, served):
+    if may_step(ctx):
         return min(fewest, ceil(current / STEP), current - 1)
     return fewest
+
+
+def may_step(ctx: DecisionContext) -> bool:
+    """Return whether the pods have served their load long enough for the next step."""
+    served = ctx.state.served
+    if not ctx.has_unknown_capacity or not served.may_step:
+        return False
+    load_has_grown = mean_load(ctx) > STEP * max(served.runs_per_pod, experiment.MIN_CONCURRENCY) * ctx.serving_pods
+    return pauses.is_over(ctx, served.pause) and not load_has_grown and not scrapes.wait_shows(ctx)
 
 
 def earned_runs(served: ServedLoad) -> float:
@@ -106,11 +115,6 @@ def replicas_for_growth(ctx: DecisionContext) -> int:
 
 def _replicas_for_served_load(ctx: DecisionContext, served: ServedLoad) -> int:
     return ceil(mean_load(ctx) / max(served.runs_per_pod, experiment.MIN_CONCURRENCY))
-
-
-def _may_step(ctx: DecisionContext, served: ServedLoad) -> bool:
-    load_has_grown = mean_load(ctx) > STEP * max(served.runs_per_pod, experiment.MIN_CONCURRENCY) * ctx.serving_pods
-    return served.may_step and pauses.is_over(ctx, served.pause) and not load_has_grown and not scrapes.wait_shows(ctx)
 
 
 def _for_version(ctx: DecisionContext) -> ServedLoad:
