@@ -174,8 +174,9 @@ def test_the_wait_of_scrapes_shows_a_miss_that_the_exporter_hides():
 
 
 @with_and_without_gauge
-def test_a_test_that_did_not_help_ends_where_it_began(has_gauge):
-    service = Threaded(4.0, threads=inf, pods=16, has_gauge=has_gauge, error_ratio=0.1).run(1500)
+@pytest.mark.parametrize(("threads", "rate"), [(inf, 4.0), (2, 1.7)], ids=["asynchronous", "low peak"])
+def test_a_test_that_did_not_help_ends_where_it_began(threads, rate, has_gauge):
+    service = Threaded(rate, threads, pods=16, latency_target=90, has_gauge=has_gauge, error_ratio=0.1).run(1500)
     counts = service.replicas()
     after_test = counts[counts.index(max(counts)) :]
     assert max(counts) >= 22
