@@ -158,13 +158,17 @@ def _add(ctx: DecisionContext, state: Experiment, lasting: tuple[Measurement, ..
 
 
 def _return_to_usual(ctx: DecisionContext, state: Experiment, before_miss: UsualLoad) -> Experiment:
-    """Go back in one step to the load per pod from before an incident. That step is judged like any other removal."""
+    """Go back in one step to the load per pod from before an incident.
+
+    If the miss returns, the service gets one step of pods, and not all those of the incident. It had met its objectives
+    with this load, so it is probably just at the edge.
+    """
     state = replace(state, before_miss=None, usual=before_miss)
     pods_per_rate = 1.0 / before_miss.rate_per_pod
     if state.pods_per_rate <= pods_per_rate:
         return state
-    attempt = Attempt(ctx.now, False, state.pods_per_rate, state.measured)
-    return _moved(ctx, state, pods_per_rate, attempt)
+    after_miss = min(state.pods_per_rate, STEP * pods_per_rate)
+    return _moved(ctx, state, pods_per_rate, Attempt(ctx.now, False, after_miss, state.measured))
 
 
 def _remove(ctx: DecisionContext, state: Experiment) -> Experiment:
