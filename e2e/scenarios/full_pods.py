@@ -171,7 +171,7 @@ def agent_deployment(service: Service, pace: Pace) -> dict[str, Any]:
     spec = example_spec()
     del spec["template"]
     if service.overrides:
-        spec["signals"]["overrides"] = service.overrides
+        spec["signals"] = {"overrides": service.overrides}
     own = {
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": service.name},
         "objectives": {
