@@ -169,7 +169,8 @@ spec:
                 - temporal
                 type: string
                 description: 'Framework that the agent is built with. It selects the metric names, the defaults and the settings
-                  file. Effective default: generic.'
+                  file. Effective default: generic. If the pods then export neither the agent contract nor the gate''s metrics,
+                  the operator recognizes their exporter, and shows it in status.metrics.'
               template:
                 description: Pod template. The operator creates a Deployment from it with the same name as this object. Set
                   either template or scaleTargetRef.
@@ -732,11 +733,12 @@ spec:
                         ''memory''].all(name, !(name in self) || self[name].kind in [''Gauge''])'
                     - message: 'failedRequests requires an override for requests: the error ratio needs both from one source'
                       rule: '!(''failedRequests'' in self) || ''requests'' in self'
-                    description: 'Metrics that replace those of the framework preset, keyed by signal name. Histograms: latency,
-                      duration, queueWait. Counters: requests, failedRequests, rejectedByBreaker, rejected, cacheHits, cacheMisses,
-                      cacheEvictions, cacheExpired, upstream429, upstream5xx, upstreamTimeout, upstreamCalls, cpu. Gauges:
-                      inFlight, queueDepth, workerLimit, cacheBytes, breakerState, appliedGeneration, memory. latency covers
-                      successful runs; duration covers all runs and defaults to the latency metric.'
+                    description: 'Metrics that replace those of the recognized exporter or the framework preset, keyed by
+                      signal name. Histograms: latency, duration, queueWait. Counters: requests, failedRequests, rejectedByBreaker,
+                      rejected, cacheHits, cacheMisses, cacheEvictions, cacheExpired, upstream429, upstream5xx, upstreamTimeout,
+                      upstreamCalls, cpu. Gauges: inFlight, queueDepth, workerLimit, cacheBytes, breakerState, appliedGeneration,
+                      memory. latency covers successful runs; duration covers all runs and, without a recognized exporter,
+                      defaults to the latency metric.'
                     additionalProperties:
                       description: The metric from which a signal is read.
                       required:
@@ -1535,6 +1537,129 @@ spec:
                     maxLength: 512
                     type: string
                     description: With conservative sizing, what it means and what to set.
+              metrics:
+                description: The recognized exporter and the metric of each input. Omitted with a gate, with the agent contract,
+                  for a queue worker, and for a framework without overrides.
+                type: object
+                properties:
+                  exporter:
+                    maxLength: 64
+                    type: string
+                    description: The library or mesh proxy whose metrics the operator has recognized, for example express-prom-bundle.
+                      Omitted if only overrides name the metrics.
+                  inputs:
+                    maxProperties: 8
+                    type: object
+                    description: The metric of each input, with spec.signals.overrides applied, and in the same format.
+                    additionalProperties:
+                      description: The metric from which a signal is read.
+                      required:
+                      - metric
+                      - kind
+                      type: object
+                      properties:
+                        metric:
+                          description: Metric name. For a histogram, omit `_bucket`, `_sum` and `_count`.
+                          maxLength: 200
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'metric must be a Prometheus metric name without a selector: use letters, digits, ''_'',
+                              '':'', ''.'', ''/'' and ''-'', and put labels in matchers'
+                            rule: self.matches('^[a-zA-Z_:][a-zA-Z0-9_:./-]*$')
+                        kind:
+                          description: Metric type. Classic and native histograms both work. If the signal is a counter, a
+                            histogram's count is used.
+                          enum:
+                          - Histogram
+                          - Counter
+                          - Gauge
+                          type: string
+                        matchers:
+                          maxProperties: 10
+                          type: object
+                          x-kubernetes-validations:
+                          - message: 'matchers must use Prometheus label names: letters, digits, ''_'', ''.'', ''/'' and ''-'',
+                              not starting with ''__'''
+                            rule: self.all(label, label.matches('^[a-zA-Z_][a-zA-Z0-9_./-]*$') && !label.startsWith('__'))
+                          description: Label values that select the series. A value that starts with ~ is an anchored regular
+                            expression, and one that starts with !~ selects the series that do not match it. Any other value
+                            is a literal, even if it starts with !.
+                          additionalProperties:
+                            maxLength: 256
+                            type: string
+                        scale:
+                          maxLength: 24
+                          maximum: 999999999999
+                          minimum: 1
+                          pattern: ^(0*[1-9][0-9]{0,11}([.][0-9]{1,12})?|0+[.][0-9]*[1-9][0-9]*)$
+                          x-kubernetes-int-or-string: true
+                          description: Factor that converts the metric to seconds, bytes or cores, such as "0.001" for milliseconds.
+                  exporterInputs:
+                    maxProperties: 8
+                    type: object
+                    description: The exporter's metrics before overrides. Omitted if the spec overrides no input.
+                    additionalProperties:
+                      description: The metric from which a signal is read.
+                      required:
+                      - metric
+                      - kind
+                      type: object
+                      properties:
+                        metric:
+                          description: Metric name. For a histogram, omit `_bucket`, `_sum` and `_count`.
+                          maxLength: 200
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: 'metric must be a Prometheus metric name without a selector: use letters, digits, ''_'',
+                              '':'', ''.'', ''/'' and ''-'', and put labels in matchers'
+                            rule: self.matches('^[a-zA-Z_:][a-zA-Z0-9_:./-]*$')
+                        kind:
+                          description: Metric type. Classic and native histograms both work. If the signal is a counter, a
+                            histogram's count is used.
+                          enum:
+                          - Histogram
+                          - Counter
+                          - Gauge
+                          type: string
+                        matchers:
+                          maxProperties: 10
+                          type: object
+                          x-kubernetes-validations:
+                          - message: 'matchers must use Prometheus label names: letters, digits, ''_'', ''.'', ''/'' and ''-'',
+                              not starting with ''__'''
+                            rule: self.all(label, label.matches('^[a-zA-Z_][a-zA-Z0-9_./-]*$') && !label.startsWith('__'))
+                          description: Label values that select the series. A value that starts with ~ is an anchored regular
+                            expression, and one that starts with !~ selects the series that do not match it. Any other value
+                            is a literal, even if it starts with !.
+                          additionalProperties:
+                            maxLength: 256
+                            type: string
+                        scale:
+                          maxLength: 24
+                          maximum: 999999999999
+                          minimum: 1
+                          pattern: ^(0*[1-9][0-9]{0,11}([.][0-9]{1,12})?|0+[.][0-9]*[1-9][0-9]*)$
+                          x-kubernetes-int-or-string: true
+                          description: Factor that converts the metric to seconds, bytes or cores, such as "0.001" for milliseconds.
+                  warnings:
+                    maxItems: 16
+                    type: array
+                    description: What these metrics cannot show, and which overrides match no series. Each entry includes
+                      the fix.
+                    items:
+                      maxLength: 1024
+                      type: string
+                  message:
+                    maxLength: 1024
+                    type: string
+                    description: What the operator can tune only with the gate sidecar.
+                  confirmedFor:
+                    maxLength: 64
+                    type: string
+                    description: Fingerprint of the release and the spec whose runs have confirmed these metrics. Omitted
+                      until they have.
               effective:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

@@ -255,8 +255,8 @@ class Reason(StrEnum):
     serve metrics, and that no NetworkPolicy blocks Prometheus."""
     WRONG_FRAMEWORK = "WrongFramework"
     """On `MetricsAvailable` and `Ready` (False). Prometheus scrapes the pods, but they export none of the metrics
-    expected for `spec.framework`. Correct the framework, map the metrics with `spec.signals.overrides`, or add
-    `spec.gate`."""
+    of `spec.framework`, of `spec.signals.overrides` or, if neither is set, of a known exporter. The message says what
+    they export instead. Correct or remove the framework, correct the overrides, or add `spec.gate`."""
     NOT_SCRAPED = "NotScraped"
     """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars. Set
     `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them. For kube-prometheus-stack, also

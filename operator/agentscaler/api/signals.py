@@ -43,6 +43,8 @@ KINDS: Final = (
 )
 """The metric kinds that each group of signals accepts. A histogram can serve as a counter."""
 OVERRIDABLE: Final = HISTOGRAMS + COUNTERS + GAUGES
+MAX_MATCHERS: Final = 10
+"""The most matchers of one override."""
 
 _LABEL = re.compile(LABEL_NAME)
 
@@ -84,7 +86,7 @@ class Override(Model):
     matchers: (
         Annotated[
             dict[str, Annotated[str, Field(max_length=256)]],
-            Field(max_length=10),
+            Field(max_length=MAX_MATCHERS),
             Checked(
                 rules=(
                     Rule(
@@ -137,7 +139,8 @@ class Signals(Model):
         | None
     ) = Field(
         default=None,
-        description="Metrics that replace those of the framework preset, keyed by signal name. "
-        f"Histograms: {', '.join(HISTOGRAMS)}. Counters: {', '.join(COUNTERS)}. Gauges: {', '.join(GAUGES)}. "
-        "latency covers successful runs; duration covers all runs and defaults to the latency metric.",
+        description="Metrics that replace those of the recognized exporter or the framework preset, keyed by signal "
+        f"name. Histograms: {', '.join(HISTOGRAMS)}. Counters: {', '.join(COUNTERS)}. Gauges: {', '.join(GAUGES)}. "
+        "latency covers successful runs; duration covers all runs and, without a recognized exporter, defaults to the "
+        "latency metric.",
     )

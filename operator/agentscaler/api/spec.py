@@ -229,7 +229,8 @@ class AgentDeploymentSpec(Model):
         | None
     ) = None
     """Framework that the agent is built with. It selects the metric names, the defaults and the settings file.
-    Effective default: generic."""
+    Effective default: generic. If the pods then export neither the agent contract nor the gate's metrics, the operator
+    recognizes their exporter, and shows it in status.metrics."""
     template: PodTemplate | None = None
     """Pod template. The operator creates a Deployment from it with the same name as this object. Set either template or
     scaleTargetRef."""

@@ -12,6 +12,7 @@ from pydantic.alias_generators import to_snake
 
 from agentscaler.api.rules import Checked, Model
 from agentscaler.api.setting_values import SECTIONS
+from agentscaler.api.signals import Override
 
 MAX_RECORDS = 10
 
@@ -95,6 +96,27 @@ class CapacityStatus(Model):
     """With conservative sizing, what it means and what to set."""
 
 
+_Inputs = Annotated[dict[str, Override], Field(max_length=8)]
+
+
+class MetricsStatus(Model):
+    """The metrics from which the operator reads the runs of a service without a gate."""
+
+    exporter: _Word | None = None
+    """The library or mesh proxy whose metrics the operator has recognized, for example express-prom-bundle. Omitted if
+    only overrides name the metrics."""
+    inputs: _Inputs | None = None
+    """The metric of each input, with spec.signals.overrides applied, and in the same format."""
+    exporter_inputs: _Inputs | None = None
+    """The exporter's metrics before overrides. Omitted if the spec overrides no input."""
+    warnings: Annotated[tuple[_Sentence, ...], Field(strict=False, max_length=16)] | None = None
+    """What these metrics cannot show, and which overrides match no series. Each entry includes the fix."""
+    message: _Sentence | None = None
+    """What the operator can tune only with the gate sidecar."""
+    confirmed_for: _Word | None = None
+    """Fingerprint of the release and the spec whose runs have confirmed these metrics. Omitted until they have."""
+
+
 class SignalStatus(Model):
     """A signal (a metric read from Prometheus) at the time of the last status update."""
 
@@ -152,6 +174,9 @@ class AgentDeploymentStatus(Model):
     """Settings that the operator would apply in mode Auto. Omitted if they equal the current settings."""
     capacity: CapacityStatus | None = None
     """Measured capacity of a pod. Omitted if no limit has been found."""
+    metrics: MetricsStatus | None = None
+    """The recognized exporter and the metric of each input. Omitted with a gate, with the agent contract, for a queue
+    worker, and for a framework without overrides."""
     effective: Annotated[dict[str, Any], _OPEN] | None = None
     """The effective configuration: the spec with all defaults filled in. It omits the pod template, and the image,
     resources and security context of the gate."""

@@ -35,6 +35,7 @@ from agentscaler.cli.common.operator_records import Found, overviews, records
 from agentscaler.cli.common.switches import Command, Group
 from agentscaler.cli.inspection.explain import explained, from_record, from_status
 from agentscaler.cli.inspection.history import history
+from agentscaler.cli.inspection.metrics import as_overrides, metric_lines
 from agentscaler.cli.inspection.objectives import objective_rows, objective_table
 from agentscaler.cli.inspection.pod_size import print_size, size_json, size_of
 from agentscaler.cli.inspection.replay import replay
@@ -132,6 +133,9 @@ def status(
         ),
     ] = False,
     interval_seconds: Annotated[float, typer.Option(min=0.1, help="Seconds between refreshes of --watch.")] = 5.0,
+    overrides: Annotated[
+        bool, typer.Option("--overrides", help="Print the metric of each input as spec.signals.overrides to edit.")
+    ] = False,
     output: OutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
@@ -139,12 +143,15 @@ def status(
 ) -> None:
     """Show the readiness, settings and last decision of AgentDeployments.
 
-    With a name, also show the objectives and signals of that object and its recommended pod size, which comes from the
-    operator. --watch reads the current load from the operator, and falls back to the status if it cannot reach the
-    operator's Service.
+    With a name, also show the objectives, metrics and signals of that object and its recommended pod size, which comes
+    from the operator. --watch reads the current load from the operator, and falls back to the status if it cannot reach
+    the operator's Service.
     """
     if name is not None and all_namespaces:
         fail(CliError("a name cannot be combined with --all-namespaces: select the namespace with -n", exit_code=2))
+    if overrides:
+        _print_overrides(name, namespace, kubeconfig, has_other_output=watching or output is not None)
+        return
     try:
         with Cluster(kubeconfig) as cluster:
             place = "" if all_namespaces else namespace or cluster.namespace
@@ -179,6 +186,18 @@ def status(
         _warn_if_down(found)
 
 
+def _print_overrides(
+    name: str | None, namespace: str | None, kubeconfig: Kubeconfig, *, has_other_output: bool
+) -> None:
+    if name is None or has_other_output:
+        fail(CliError("--overrides needs a name, and cannot be combined with --watch or --output", exit_code=2))
+    try:
+        with Cluster(kubeconfig) as cluster:
+            sys.stdout.write(as_overrides(cluster.get(namespace or cluster.namespace, name)))
+    except CliError as error:
+        fail(error)
+
+
 def _shown(show: Callable[..., None] | None, fetch: Callable[[], Found] | None) -> Found | None:
     """Fetch the records and print the status with their current values, or without them if the operator is slow."""
     found, is_shown = answered(fetch, meanwhile=show) if fetch else (None, False)
@@ -207,6 +226,9 @@ def _print_status(
     for line in stalled_lines(objects):
         screen.print(line)
     if in_detail:
+        if lines := metric_lines(objects[0]):
+            screen.print()
+            screen.print(*lines, sep="\n")
         screen.print()
         screen.print(signal_table(objects[0]))
 

@@ -1,4 +1,4 @@
-"""Stage 1, resolve: turns a spec into a policy and a request for signals. It runs once for each generation."""
+"""Stage 1, resolve: turns a spec into a policy and a request for signals. It runs again only after a change."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from typing import Final
 
 from agentscaler.controller.tracked_object import TrackedObject
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.policy import Policy, ReplicaPolicy
+from agentscaler.core.model.policy import ReplicaPolicy
 from agentscaler.kube.watch.store import AgentDeploymentRecord
-from agentscaler.policy import choices
+from agentscaler.policy import choices, mapping
 from agentscaler.policy.resolve import Resolved, resolve
 from agentscaler.signals.query.request import SignalRequest, overrides_of
 
@@ -24,15 +24,18 @@ _known: dict[str, Resolved] = {}
 
 
 def resolve_spec(tracked: TrackedObject) -> None:
-    """Update the object's resolved spec and signal request, if its spec has changed."""
+    """Update the object's resolved spec and signal request, if its spec or the metrics of its pods have changed."""
     record = tracked.record
-    if record.generation == tracked.resolved_generation:
+    if tracked.resolved_generation < 0:
+        tracked.found_metrics = mapping.from_status(record.status)
+    has_same_metrics = tracked.resolved is None or tracked.resolved.found_metrics is tracked.found_metrics
+    if record.generation == tracked.resolved_generation and has_same_metrics:
         return
     known_container = tracked.request.container if tracked.request is not None else ""
     tracked.resolved = tracked.request = None
     if record.spec is not None:
-        resolved = _shared(resolve(record.spec))
-        tracked.resolved, tracked.request = resolved, _request(record, resolved.policy, known_container)
+        resolved = _shared(resolve(record.spec, tracked.found_metrics))
+        tracked.resolved, tracked.request = resolved, _request(record, resolved, known_container)
     tracked.resolved_generation = record.generation
 
 
@@ -53,29 +56,33 @@ def _can_idle(replicas: ReplicaPolicy) -> bool:
     return replicas.min == 0 or any(each.min == 0 and each.max != 0 for each in replicas.schedules)
 
 
-def _request(record: AgentDeploymentRecord, policy: Policy, known_container: str) -> SignalRequest:
+def _request(record: AgentDeploymentRecord, resolved: Resolved, known_container: str) -> SignalRequest:
     assert record.spec is not None
+    policy = resolved.policy
+    spec = mapping.with_metrics(record.spec, resolved.found_metrics)
+    overrides = overrides_of(spec.signals)
     wait, latency = policy.objectives.queue_wait, policy.objectives.latency
-    external = choices.external(record.spec)
+    external = choices.external(spec)
     template, running = (external.template or "", external.running_template or "") if external else ("", "")
     return SignalRequest(
         uid=record.uid,
         namespace=record.namespace,
         workload=record.target_name,
-        server=choices.server(record.spec),
-        preset=choices.exporter(record.spec),
-        container=choices.container(record.spec) or known_container,
+        server=choices.server(spec),
+        preset=choices.exporter(spec),
+        container=choices.container(spec) or known_container,
         window_seconds=policy.window_seconds,
         queue_wait_quantile=wait.quantile if wait is not None else None,
         queue_wait_target_seconds=wait.target_seconds if wait is not None else None,
         latency_quantile=latency.quantile if latency is not None else None,
         latency_target_seconds=latency.target_seconds if latency is not None else None,
-        overrides=overrides_of(record.spec.signals),
+        overrides=overrides,
+        has_builtin_overrides=bool(overrides) and not overrides_of(record.spec.signals),
         external_template=template,
         external_target=policy.replicas.external_target or inf,
         has_min_zero=_can_idle(policy.replicas),
         running_template="" if running == template else running,
         external_parameters=tuple(sorted((external.parameters or {}).items())) if external is not None else (),
-        gated=record.spec.gate is not None,
+        gated=spec.gate is not None,
         required=REQUIRED if policy.counts_runs else REQUIRED - {SignalName.REQUEST_RATE_60},
     )

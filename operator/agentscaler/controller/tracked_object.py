@@ -12,6 +12,7 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.frameworks.defaults import DEFAULT_INTERVAL_SECONDS
 from agentscaler.kube.watch.store import AgentDeploymentRecord
+from agentscaler.policy.mapping import FoundMetrics
 from agentscaler.policy.resolve import Resolved
 from agentscaler.signals.query.request import SignalRequest
 
@@ -41,6 +42,10 @@ class TrackedObject:
     resolved: Resolved | None = None
     """None while the spec is invalid."""
     request: SignalRequest | None = None
+
+    # Observe
+    found_metrics: FoundMetrics | None = None
+    """The pods' exporter, and what their metrics cannot show. After a restart, it is read from the status."""
 
     # Decide
     state: ControllerState | None = None

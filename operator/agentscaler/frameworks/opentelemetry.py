@@ -8,6 +8,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from agentscaler.catalog.exporters import FAILED_STATUS
 from agentscaler.catalog.metrics import Metric, Metrics, gauge, histogram
 from agentscaler.catalog.signals import CONTRACT
 from agentscaler.frameworks.defaults import spec_defaults
@@ -20,8 +21,6 @@ _POST: Final = ("http_request_method", "POST")
 _OLD_POST: Final = ("http_method", "POST")
 """Runs are POST requests. Probes and page loads are not."""
 _FAILED, _SUCCEEDED = ("error_type", "~.+"), ("error_type", "")
-_FAILED_STATUS: Final = "5..|0|408|429|499"
-"""The status codes of runs that failed for their client: server errors, no response, timeouts and refusals for load."""
 _IN_FLIGHT: Final = "http_server_active_requests|http_server_active_requests__request_"
 
 
@@ -42,7 +41,7 @@ def _runs(names: str) -> Metrics:
 
 def _succeeded(label: str) -> tuple[tuple[str, str], ...]:
     """Return the matchers for the responses that are no failures. A request without a status code had no response."""
-    return (label, "~[1-4].."), (label, f"!~{_FAILED_STATUS}")
+    return (label, "~[1-4].."), (label, f"!~{FAILED_STATUS}")
 
 
 AGENTS: Final = _runs("gen_ai_invoke_agent_duration")
@@ -52,7 +51,7 @@ WORKFLOWS: Final = replace(_runs("gen_ai_invoke_workflow_duration|gen_ai_workflo
 OLD_HTTP: Final = Metrics(
     requests=_timed("http_server_duration", _OLD_POST, units=_MILLISECONDS),
     failed_requests=_timed(
-        "http_server_duration", _OLD_POST, ("http_status_code", f"~{_FAILED_STATUS}"), units=_MILLISECONDS
+        "http_server_duration", _OLD_POST, ("http_status_code", f"~{FAILED_STATUS}"), units=_MILLISECONDS
     ),
     duration=_timed("http_server_duration", _OLD_POST, units=_MILLISECONDS),
     successful_duration=_timed("http_server_duration", _OLD_POST, *_succeeded("http_status_code"), units=_MILLISECONDS),
@@ -62,7 +61,7 @@ OLD_HTTP: Final = Metrics(
 """The old HTTP conventions, which Python's instrumentation still uses by default."""
 HTTP: Final = Metrics(
     requests=_timed("http_server_request_duration", _POST),
-    failed_requests=_timed("http_server_request_duration", _POST, ("http_response_status_code", f"~{_FAILED_STATUS}")),
+    failed_requests=_timed("http_server_request_duration", _POST, ("http_response_status_code", f"~{FAILED_STATUS}")),
     duration=_timed("http_server_request_duration", _POST),
     successful_duration=_timed("http_server_request_duration", _POST, *_succeeded("http_response_status_code")),
     in_flight=replace(gauge(_IN_FLIGHT, _POST), late=True),

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import fields
 from functools import lru_cache
 from typing import Final
 
+from agentscaler.catalog.exporters import EXPORTERS
 from agentscaler.catalog.metrics import OF_CONTAINERS, Metric, MetricKind, Metrics
+from agentscaler.frameworks import generic
 from agentscaler.frameworks.registry import PRESETS
 
 _EXPECTED: Final = ("requests", "duration", "in_flight")
 """Without at least one of these, the load is unknown."""
 _MAX_NAMES: Final = 5
 GATE: Final = "add spec.gate to measure an HTTP agent with the gate sidecar"
+RECOGNIZE: Final = "Remove spec.framework, so that the operator recognizes their exporter."
+_OF_REQUESTS: Final = re.compile("request|response|latency|duration")
+"""Part of a name that suggests a metric of requests."""
 
 
 @lru_cache
@@ -33,7 +39,8 @@ def unread_work(metrics: Sequence[str]) -> str:
     """Build the message for pods that record work in some metrics, while the mapped ones show no run."""
     return (
         f"The pods record work in {', '.join(metrics[:_MAX_NAMES])}, but the metrics that the operator reads show no "
-        f"run. Give the right metric names and label values in spec.signals.overrides, or {GATE}."
+        "run. By default, only POST requests are runs. Give the right metric names and label values in "
+        f"spec.signals.overrides, or {GATE}."
     )
 
 
@@ -50,19 +57,36 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     likely = likely_framework(framework, seen)
     if not likely and names(framework) & set(seen):
         return ""
-    expected = ", ".join(metric_names(PRESETS[framework].metrics, _EXPECTED))
-    head = f"Prometheus scrapes the pods, but none exports a metric of the framework {framework} ({expected})"
+    is_generic = framework == generic.PRESET.name
+    expected = f"the framework {framework} ({', '.join(metric_names(PRESETS[framework].metrics, _EXPECTED))})"
+    if is_generic:
+        expected = "the agent contract or of a known exporter"
+    head = f"Prometheus scrapes the pods, but none exports a metric of {expected}"
     if not seen:
         return (
-            f"{head} or any other application metric. Check the port and the path that Prometheus scrapes, or {GATE}. "
-            "Some agents export metrics only after their first run."
+            f"{head}. They export no other application metric either. Check the port and the path that Prometheus "
+            f"scrapes, or {GATE}. Many exporters create their metrics with the first request, so send one."
         )
-    shown = ", ".join(sorted(seen)[:_MAX_NAMES])
+    shown = ", ".join(_most_relevant(seen))
+    if not is_generic and not likely and has_other_exporter(framework, seen):
+        return f"{head}. They export {shown}. {RECOGNIZE}"
     if likely:
         return f"{head}. They export {shown}. Set spec.framework: {likely}, or {GATE}."
     return (
         f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}. "
-        "If you have named them, send a request: many agents export them only after their first run."
+        "Many exporters create their metrics with the first request, so send one."
+    )
+
+
+def _most_relevant(seen: Collection[str]) -> list[str]:
+    """Return a few of the names, first those that seem to measure requests."""
+    return sorted(seen, key=lambda name: (not _OF_REQUESTS.search(name), name))[:_MAX_NAMES]
+
+
+def has_other_exporter(framework: str, seen: Collection[str]) -> bool:
+    """Return whether the names include the histogram of a known exporter, and no metric of the framework."""
+    return names(framework).isdisjoint(seen) and any(
+        f"{name}_count" in seen for each in EXPORTERS for name in each.histograms
     )
 
 

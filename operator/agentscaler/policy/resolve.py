@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 
 from pydantic.alias_generators import to_snake
@@ -16,9 +16,10 @@ from agentscaler.core.model.settings import describe as value_of
 from agentscaler.frameworks.defaults import SpecDefaults
 from agentscaler.frameworks.preset import Preset
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.policy import choices, gate_cache, narrow, queue
+from agentscaler.policy import choices, gate_cache, mapping, narrow, queue
 from agentscaler.policy.convert import to_policy
 from agentscaler.policy.effective import describe
+from agentscaler.policy.mapping import FoundMetrics, MetricCheck
 from agentscaler.policy.merge import with_defaults
 
 
@@ -37,6 +38,12 @@ class Resolved:
     """The content of `status.effective`."""
     absent: frozenset[SettingName] = frozenset()
     """The settings that have no effect in these pods. They are neither tuned nor shown."""
+    found_metrics: FoundMetrics | None = None
+    """What the operator had found out about the pods' metrics when the spec was resolved."""
+    metrics_status: Mapping[str, Any] | None = None
+    """The content of `status.metrics`."""
+    metric_check: MetricCheck | None = None
+    """None if the operator has no reason to look at the pods' series."""
 
     def effective_for(self, settings: Settings | None) -> Mapping[str, Any]:
         """Return `effective` without the settings that the pods may not have, unless they have got a value."""
@@ -46,12 +53,36 @@ class Resolved:
         return {**self.effective, "tuning": {k: v for k, v in self.effective["tuning"].items() if k not in hidden}}
 
 
-def resolve(spec: AgentDeploymentSpec) -> Resolved:
+def resolve(spec: AgentDeploymentSpec, found: FoundMetrics | None = None) -> Resolved:
     """Resolve a spec. The user's values take precedence over the preset's, and those over the base defaults.
+
+    Args:
+        spec: The user's spec.
+        found: What the operator has found out about the pods' metrics.
 
     Raises:
         KeyError: The framework has no preset, which happens if an older operator reads a newer resource.
     """
+    if mapping.applies(spec, found):
+        resolved = _for_exporter(spec, found)
+    else:
+        resolved = _resolve(spec, _absent(spec, PRESETS[choices.framework(spec)]))
+    status = mapping.to_status(spec, found)
+    return replace(resolved, found_metrics=found, metrics_status=status, metric_check=mapping.check_of(spec))
+
+
+def _for_exporter(spec: AgentDeploymentSpec, found: FoundMetrics | None) -> Resolved:
+    """Resolve the spec of pods that turn out to export only request metrics."""
+    resolved = _resolve(mapping.with_metrics(spec, found), frozenset(_NO_EFFECT))
+    # Workers that were tuned for a gate or an earlier release reach no pod, so they must not count as its capacity.
+    has_workers = bool(choices.workers_variable(spec)) or resolved.policy.workers.initial is not None
+    absent = resolved.absent if has_workers else resolved.absent | {SettingName.WORKERS}
+    signals = {key: value for key, value in resolved.effective["signals"].items() if key != "unavailable"}
+    effective = {**resolved.effective, "framework": choices.framework(spec), "signals": signals}
+    return replace(resolved, effective=effective, absent=absent)
+
+
+def _resolve(spec: AgentDeploymentSpec, absent: frozenset[SettingName]) -> Resolved:
     preset = PRESETS[choices.framework(spec)]
     caching_gate = spec.gate if spec.gate is not None and spec.gate.cache is not None else None
     defaults = preset.defaults if caching_gate is None else gate_cache.defaults(preset.defaults, caching_gate)
@@ -65,7 +96,6 @@ def resolve(spec: AgentDeploymentSpec) -> Resolved:
     if caching_gate is not None:
         tuning, gate_notes = narrow.to_gate(tuning, caching_gate)
         notes += gate_notes
-    absent = _absent(spec, preset)
     notes += tuple(_NO_EFFECT[name] for name in sorted(absent) if getattr(spec.tuning, to_snake(name), None))
     tuning = tuning.model_copy(update={to_snake(name): None for name in absent}) if absent else tuning
     resolved = resolved.model_copy(update={"tuning": tuning})

@@ -12,7 +12,8 @@ from itertools import takewhile
 from math import inf
 from typing import Any, Final, NamedTuple
 
-from agentscaler.catalog.metrics import Metrics
+from agentscaler.catalog.inventory import Inventory, Selection
+from agentscaler.catalog.metrics import Metric, Metrics
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.client.errors import QueryError, UnknownServer
@@ -31,6 +32,7 @@ from agentscaler.signals.evaluation.slow import SlowResults
 from agentscaler.signals.evaluation.tick import Tick
 from agentscaler.signals.history import History, OnRead, Past
 from agentscaler.signals.intervals import ScrapeIntervals
+from agentscaler.signals.inventory_reader import InventoryReader
 from agentscaler.signals.object_rows import rows_of_object
 from agentscaler.signals.pod_memory import lowest_memory
 from agentscaler.signals.quarantine import Quarantine, SharedQuery
@@ -390,6 +392,24 @@ class Collector:
             return frozenset(str(row["metric"]["__name__"]) for row in response.result)
         except MALFORMED:
             return None
+
+    async def inventory(self, request: SignalRequest, now: float) -> Inventory | None:
+        """Return the series of known exporters that the request's `pods` have, or None if the query fails."""
+        reader = self._inventory_reader(request, now)
+        return None if reader is None else await reader.exporters()
+
+    async def selections(
+        self, request: SignalRequest, overrides: Mapping[str, Metric], now: float
+    ) -> dict[str, Selection] | None:
+        """Return what some overrides select among the series of the request's `pods`, or None if the query fails."""
+        reader = self._inventory_reader(request, now)
+        return None if reader is None else await reader.selections(overrides)
+
+    def _inventory_reader(self, request: SignalRequest, now: float) -> InventoryReader | None:
+        endpoint = self._endpoints.get(request.server)
+        if endpoint is None:
+            return None
+        return InventoryReader(endpoint, request, now - self._delays[request.server].of(request))
 
     async def close(self) -> None:
         """Stop the threads and close the connections."""

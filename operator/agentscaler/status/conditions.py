@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
@@ -86,6 +87,8 @@ def conditions(inputs: Inputs, outcome: Outcome) -> tuple[Condition, ...]:
     }
     if uneven := found.get(ConditionType.UNEVEN_LOAD):
         found[ConditionType.UNEVEN_LOAD] = sharing.with_sharing_advice(uneven, inputs)
+    if metrics := found.get(ConditionType.METRICS_AVAILABLE):
+        found[ConditionType.METRICS_AVAILABLE] = _with_warnings(metrics, inputs)
     limited = found.get(ConditionType.SCALING_LIMITED)
     if limited is not None and not limited.status:
         found[ConditionType.SCALING_LIMITED] = too_many_pods(inputs, outcome.replicas) or limited
@@ -155,6 +158,14 @@ def too_many_pods(inputs: Inputs, replicas: int | None) -> Condition | None:
         f"The limit of {total} in gate.maxConcurrentCalls can be exceeded, because there are more pods than that and "
         f"each pod may make one call. Set tuning.replicas.max to {total}, or raise the limit.",
     )
+
+
+def _with_warnings(metrics: Condition, inputs: Inputs) -> Condition:
+    """Add what the metrics cannot show to a MetricsAvailable condition that reports no problem of its own."""
+    found = inputs.resolved.metrics_status if inputs.resolved is not None else None
+    if found is None or "warnings" not in found or metrics.reason is not Reason.SIGNALS_FRESH:
+        return metrics
+    return replace(metrics, message=" ".join((metrics.message, *found["warnings"])))
 
 
 def _stalled(inputs: Inputs, problem: Problem | None, decided: Condition | None) -> Condition:

@@ -64,6 +64,7 @@ def basis(inputs: Inputs, outcome: Outcome, fingerprint: str) -> tuple[object, .
         [inputs.observation.signal(name).health in _LASTING for name in ESSENTIAL],
         stored_state.replica_requests(outcome.state),
         _capacity(outcome),
+        _metrics(inputs),
     )
 
 
@@ -96,6 +97,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
         "signals": _signals(inputs.observation, decision) if decision is not None else old.get("signals"),
         "memory": _memory(outcome, fingerprint) if decision is not None else old.get("memory"),
         "capacity": _capacity(outcome) if decision is not None else old.get("capacity"),
+        "metrics": _metrics(inputs),
         "effective": inputs.resolved.effective_for(outcome.state.settings) if inputs.resolved is not None else None,
         "lastRestartTime": _restart_time(inputs, outcome),
     }
@@ -153,6 +155,11 @@ def _capacity(outcome: Outcome) -> dict[str, int | str]:
     return shown | ({"sizing": "Measured"} if capacity.counted else {"sizing": "Conservative", "message": UNMEASURED})
 
 
+def _metrics(inputs: Inputs) -> Mapping[str, Any] | None:
+    """Return `status.metrics`. An invalid spec keeps the stored one, which is the only record of the choice."""
+    return inputs.resolved.metrics_status if inputs.resolved is not None else inputs.record.status.get("metrics")
+
+
 def _memory(outcome: Outcome, fingerprint: str) -> dict[str, Any]:
     """Build the part of `status.memory` with the user's requests and the fingerprint of the applied template."""
     return {"core": stored_state.replica_requests(outcome.state)} | ({"template": fingerprint} if fingerprint else {})
@@ -178,6 +185,7 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
                 "readyReplicas",
                 "selector",
                 "capacity",
+                "metrics",
                 "gate",
                 "settings",
                 "recommended",

@@ -1,11 +1,10 @@
-"""The manual's mappings for existing metrics, as written, on a real Prometheus.
+"""Overrides for existing metrics, on a real Prometheus.
 
 The series are staged, with the names and labels that each library exports.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from copy import deepcopy
 from typing import Any
@@ -25,11 +24,8 @@ from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
-BLOCKS = re.findall(r"```yaml\n(.*?)```", (ROOT / "docs/how-to/custom-metrics.md").read_text(), re.DOTALL)
-SPECS = {
-    library: yaml.safe_load(block)["spec"]
-    for library, block in zip(("fastapi", "flask", "spring", "aspnet", "istio"), BLOCKS, strict=True)
-} | {"otel": {"framework": "opentelemetry"}}
+SPECS = yaml.safe_load((ROOT / "tests/support/data/overrides.yaml").read_text())
+SPECS["otel"] = {"framework": "opentelemetry"}
 USUAL, SLOW = {10.0: 0.0, 30.0: 1.0, 60.0: 1.0}, {10.0: 0.0, 30.0: 0.0, 60.0: 0.1}
 
 
@@ -110,11 +106,6 @@ async def seen(
     observation = (await signals.collect([wanted], at))[wanted.uid]
     await signals.close()
     return observation
-
-
-def test_the_example_has_the_mapping_of_the_manual() -> None:
-    example = next(yaml.safe_load_all((ROOT / "examples/fastapi-instrumentator.yaml").read_text()))["spec"]
-    assert {key: example[key] for key in SPECS["fastapi"]} == SPECS["fastapi"]
 
 
 @pytest.mark.parametrize("library", SPECS)

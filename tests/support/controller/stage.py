@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, cast
 
+from agentscaler.catalog.inventory import Inventory, Selection
 from agentscaler.controller.loop import Loop
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.kube.client.api import KubeApi
@@ -91,6 +92,12 @@ class Agents:
     async def agent_names(self, *_: Any) -> frozenset[str]:
         self.names_asked += 1
         return self.names
+
+    async def inventory(self, *_: Any) -> Inventory:
+        return Inventory()
+
+    async def selections(self, *_: Any) -> dict[str, Selection]:
+        return {}
 
     async def silence(self, *_: Any) -> Silence:
         return Silence()

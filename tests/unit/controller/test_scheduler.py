@@ -278,7 +278,7 @@ async def test_objects_of_a_failed_pass_are_due_in_the_next(monkeypatch: pytest.
 
 async def test_error_while_resolving_stalls_only_that_object(monkeypatch: pytest.MonkeyPatch) -> None:
     working = resolve.resolve
-    monkeypatch.setattr(resolve, "resolve", lambda spec: working(spec) if spec.tuning else {}["bug"])
+    monkeypatch.setattr(resolve, "resolve", lambda spec, _: working(spec) if spec.tuning else {}["bug"])
     cluster = FakeCluster()
     cluster.apply("a/bad")
     cluster.apply("a/good", tuning=TWO_PODS)

@@ -193,5 +193,5 @@ def test_unrelated_metrics_suggest_the_gate(seen: str) -> None:
     message = metrics_mismatch("aiecs", {seen})
     assert "add spec.gate" in message
     assert "spec.signals.overrides" in message
-    assert "only after their first run" in message, "the overrides may be right"
+    assert "with the first request, so send one" in message, "the overrides may be right"
     assert "Set spec.framework" not in message

@@ -26,6 +26,7 @@ from agentscaler.cli.common.formatting import (
     unix,
 )
 from agentscaler.cli.inspection.explain_capacity import calls_chart, capacity_rows, curve_chart, unseen_calls_rows
+from agentscaler.cli.inspection.metrics import metric_lines
 from agentscaler.cli.inspection.objectives import ObjectiveRow, objective_rows, objective_table
 from agentscaler.cli.inspection.pod_size import TITLE, size_lines, size_of
 from agentscaler.core.estimators.demand.routing import SEPARATE_QUEUES
@@ -127,6 +128,8 @@ class Explanation:
     """None without a decision record, because the status is not updated while a service is at rest."""
     has_pods: bool = True
     objectives: tuple[ObjectiveRow, ...] = ()
+    metrics: Sequence[RenderableType] = ()
+    """The metric of each input, if the status names them."""
 
 
 def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
@@ -153,6 +156,7 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
         note=missing,
         objectives=objective_rows(status),
         has_pods=status.get("replicas") != 0,
+        metrics=metric_lines(body),
         state=stored_state.stored(status) if "core" in (status.get("memory") or {}) else None,
         effective=status.get("effective") or {},
     )
@@ -205,6 +209,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         size=size_of(record),
         objectives=objective_rows(status, record),
         has_pods=status.get("replicas") != 0,
+        metrics=metric_lines(body),
     )
 
 
@@ -229,6 +234,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
         "Conditions": [_conditions(e, full=full)],
         "Recent changes": [_changes(e, moment, full=full)] if e.moves else [],
         "Effective configuration": [Text(line) for line in _configuration(e.effective, full=full)],
+        "Metrics": e.metrics,
         "Signals": [_signals(e, moment, full=full)],
     }
     for title, content in sections.items():

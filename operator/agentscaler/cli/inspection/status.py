@@ -55,6 +55,7 @@ def row(body: dict[str, Any], live: Overview | None = None) -> dict[str, Any]:
         "problem": _problem(status),
         "lastDecision": last,
         "signals": status.get("signals") or [],
+        "metrics": status.get("metrics"),
     }
 
 

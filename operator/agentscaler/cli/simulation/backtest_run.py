@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from agentscaler.cli.common.cluster import CliError
 from agentscaler.cli.common.formatting import clock
-from agentscaler.cli.common.manifest import policy_of, read_manifest
+from agentscaler.cli.common.manifest import read_manifest, spec_of
 from agentscaler.cli.simulation.backtest_history import Archive, Period, period
 from agentscaler.cli.simulation.backtest_service import Service
 from agentscaler.cli.simulation.comparison_output import bar, screen, table, writable, write_report, write_rows
@@ -18,6 +18,7 @@ from agentscaler.cli.simulation.simulate_variant import routing_note
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.wording import counted
 from agentscaler.policy import choices
+from agentscaler.policy.resolve import resolve
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query.request import SignalRequest, overrides_of
 from agentscaler.simulate.backtest import History, Span, fit_model, judged, max_requests, together, trace
@@ -105,7 +106,7 @@ def _policies(of: Service, changed: Path | None) -> dict[str, Policy | None]:
     """Return the policies to compare, by name. None stands for the HPA."""
     found: dict[str, Policy | None] = {"agentscaler": _as_active(of.policy), "hpa-inflight": None}
     if changed is not None:
-        found[changed.name] = _as_active(policy_of(read_manifest(changed, of.name)))
+        found[changed.name] = _as_active(resolve(spec_of(read_manifest(changed, of.name)), of.found_metrics).policy)
     return found
 
 

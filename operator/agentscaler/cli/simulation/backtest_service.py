@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from agentscaler.api.spec import MAX_NAME_LENGTH, AgentDeploymentSpec
 from agentscaler.cli.common.cluster import CliError, Cluster
-from agentscaler.cli.common.manifest import policy_of, spec_of
+from agentscaler.cli.common.manifest import spec_of
 from agentscaler.controller.observe.pod_names import PodNames
 from agentscaler.core.model.policy import Policy
 from agentscaler.kube.client.errors import KubeError
@@ -24,7 +24,9 @@ from agentscaler.kube.read.workload_parser import is_generic, parser_of, with_po
 from agentscaler.kube.watch.store import project
 from agentscaler.kube.workloads.discovery import UnscalableKindError, resource_of
 from agentscaler.kube.workloads.reference import WorkloadRef
-from agentscaler.policy import choices
+from agentscaler.policy import choices, mapping
+from agentscaler.policy.mapping import FoundMetrics
+from agentscaler.policy.resolve import resolve
 from agentscaler.process import operator_settings
 from agentscaler.signals.client.servers import Server
 from agentscaler.stored import stored_state
@@ -47,6 +49,8 @@ class Service:
     memory_limit_bytes: int | None
     grace_seconds: float
     start_up_seconds: float
+    found_metrics: FoundMetrics | None = None
+    """The exporter that the operator has recognized."""
     pods: str | None = None
     """A regular expression for the workload's pods, if their names do not identify it."""
 
@@ -64,6 +68,7 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
     """
     body = cluster.get(namespace, name)
     spec = spec_of(body)
+    found = mapping.from_status(body.get("status") or {})
     ref = project(body).target
     live = _live(cluster, namespace, ref)
     if not ref.is_deployment and (live is None or not live.pods):
@@ -81,8 +86,9 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
     return Service(
         namespace=namespace,
         name=name,
-        spec=spec,
-        policy=policy_of(body),
+        spec=mapping.with_metrics(spec, found),
+        policy=resolve(spec, found).policy,
+        found_metrics=found,
         workload=ref.name,
         pods=None if named_pods else PodNames().pattern(live.pods if live else (), 0.0),
         container=container,

@@ -10,6 +10,7 @@ from functools import partial
 
 from agentscaler.controller.observe import blockers
 from agentscaler.controller.observe.batch import Batch, Reading
+from agentscaler.controller.observe.discovery import Discovery
 from agentscaler.controller.observe.gate_checks import GateHistory, with_gate_problems
 from agentscaler.controller.observe.pod_memory import with_pod_memory
 from agentscaler.controller.observe.pod_names import PodNames
@@ -51,6 +52,7 @@ class Observer:
         self._collector = collector
         self._telemetry = telemetry
         self._framework_check = FrameworkCheck(collector)
+        self._discovery = Discovery(collector, self._framework_check.names)
         self._departures: dict[str, Departures] = {}
         self._gates: dict[str, GateHistory] = {}
         self._pod_names: dict[str, PodNames] = {}
@@ -87,11 +89,13 @@ class Observer:
         async def shared() -> dict[str, Reading]:
             postponed = {uid for uid, item in left.items() if item.tracked.request is not None} - observations.keys()
             complete = (uid for uid in left if uid in lives and uid not in postponed)
-            return {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in complete}
+            readings = {uid: Reading(lives[uid], observations.get(uid) or Observation(now)) for uid in complete}
+            return await self._discovery.review(items, readings, now)
 
         async def own(queries: Late) -> dict[str, Reading]:
             seen = await self._framework_check.annotate(queries.requests, await queries.observations, now)
-            return {uid: Reading(lives[uid], each) for uid, each in seen.items() if uid in lives}
+            readings = {uid: Reading(lives[uid], each) for uid, each in seen.items() if uid in lives}
+            return await self._discovery.review(items, readings, now)
 
         slow = [
             Batch([left.pop(x.uid) for x in each.requests], now, partial(own, each), self._collector) for each in late
@@ -171,6 +175,7 @@ class Observer:
     def forget(self, uid: str) -> None:
         """Drop what is known about an object."""
         self._framework_check.forget(uid)
+        self._discovery.forget(uid)
         self._departures.pop(uid, None)
         self._gates.pop(uid, None)
         self._pod_names.pop(uid, None)
@@ -179,6 +184,7 @@ class Observer:
     async def close(self) -> None:
         """End the polls and the queries."""
         self._framework_check.close()
+        self._discovery.close()
         await self.sleep.close()
 
     async def _pods_of(self, workload: Workload) -> tuple[tuple[PodFacts, ...], Problem | None]:
@@ -214,7 +220,9 @@ class Observer:
     def _needs_pods(self, item: WorkItem) -> bool:
         """Return whether pods are needed. Those of the first pass are, to recognize later which of them are gone."""
         departures = self._departures.get(item.uid)
-        return item.is_changing or item.uid in self._pod_names or departures is None or bool(departures.terminating)
+        if item.is_changing or item.uid in self._pod_names or self._discovery.needs_pods(item.uid):
+            return True
+        return departures is None or bool(departures.terminating)
 
     async def _track_departures(
         self, listing: Awaitable[Mapping[str, LiveState]], now: float

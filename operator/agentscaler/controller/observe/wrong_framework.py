@@ -12,7 +12,7 @@ from typing import Final
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.frameworks.signature import likely_framework, metrics_mismatch, unread_work
+from agentscaler.frameworks.signature import has_other_exporter, likely_framework, metrics_mismatch, unread_work
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.evaluation import silence
 from agentscaler.signals.query.request import SignalRequest
@@ -42,6 +42,8 @@ class _Note:
     since: float
     silent_at: float = -inf
     asked_at: float = -inf
+    names: frozenset[str] | None = None
+    """The metric names of the pods at the last check."""
     message: str = ""
     """Why the mapping is wrong, or "" if nothing shows that."""
     unread_metrics: tuple[str, ...] = ()
@@ -92,6 +94,10 @@ class FrameworkCheck:
         """Return whether an object's pods were found to be idle, although they have no series of runs."""
         return uid in self._notes and self._notes[uid].is_idle
 
+    def names(self, uid: str) -> frozenset[str] | None:
+        """Return the metric names of an object's pods, if they lack series of runs and have been checked."""
+        return self._notes[uid].names if uid in self._notes else None
+
     def forget(self, uid: str) -> None:
         """Remove a deleted object."""
         self._notes.pop(uid, None)
@@ -121,6 +127,7 @@ class FrameworkCheck:
         note.asked_at = now
         request = note.request
         names = await self._collector.agent_names(request, now)
+        note.names = names
         if not _has_late_series(request):
             if names is None:
                 return
@@ -137,7 +144,15 @@ class FrameworkCheck:
         note.found = found
         if found is not None:
             note.unread_metrics = note.unread_metrics or found.busy_metrics
-            note.message = unread_work(note.unread_metrics) if note.unread_metrics else ""
+            note.message = _unread_message(request, names or (), note.unread_metrics)
+
+
+def _unread_message(request: SignalRequest, names: Collection[str], unread_metrics: tuple[str, ...]) -> str:
+    if not unread_metrics:
+        return ""
+    if not request.overrides and has_other_exporter(request.preset, names):
+        return metrics_mismatch(request.preset, names)
+    return unread_work(unread_metrics)
 
 
 def _explained(note: _Note, seen: Observation, now: float) -> Observation:

@@ -23,7 +23,10 @@ from agentscaler.signals.query.request import FIELDS, Override, SignalRequest, l
 from agentscaler.signals.query.templates import Wanted
 
 MAX_QUERIES: Final = 20
-"""Limit on the queries per pass for one server, preset and scrape interval, before they are divided into parts."""
+"""Limit on the queries per pass for one server, preset and scrape interval, before they are divided into parts.
+
+The mapping of each recognized exporter adds one.
+"""
 MAX_QUANTILES: Final = 4
 """Limit on the distinct quantiles of one histogram over one window."""
 USUAL_QUANTILES: Final = (0.99, 0.95, 0.9, 0.5)
@@ -152,7 +155,10 @@ def plan(
     slow = [_query(0, templates.buckets(metrics, dialect, wanted))]
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
     room = MAX_QUERIES - 1 - len(quick)  # One slot is reserved for the slow queries.
-    granted = fair_share(_claims(requests, metrics, dialect), room)
+    # The table of exporters bounds the number of these sets, and their users could not merge them.
+    builtin = {request.overrides for request in requests if request.has_builtin_overrides}
+    claims = (claim for claim in _claims(requests, metrics, dialect) if claim[1] not in builtin)
+    granted = {*fair_share(claims, room), *builtin}
     templates_asked = tuple(sorted(claim for claim in granted if isinstance(claim, str)))
     rows = [*_quick(metrics, dialect, wanted), *_slow(metrics, dialect, wanted)] if any(by_overrides) else []
     own: dict[Overrides, Own] = {}

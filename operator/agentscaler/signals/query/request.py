@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Final
 
+from agentscaler.api import signals as api
 from agentscaler.api.signals import OVERRIDABLE, Signals
 from agentscaler.catalog.metrics import Metric, MetricKind
 from agentscaler.core.model.observation import SignalName
@@ -50,6 +51,8 @@ class SignalRequest:
     latency_target_seconds: float | None = None
     """If set, a latency that has only a lower bound below this objective is Invalid."""
     overrides: tuple[Override, ...] = ()
+    has_builtin_overrides: bool = False
+    """Whether the overrides are those of a recognized exporter, of which the user has changed none."""
     external_template: str = ""
     """The name of a demand template of the server. Empty if there is no external demand."""
     external_parameters: tuple[tuple[str, str], ...] = ()
@@ -86,23 +89,25 @@ def listed_pods(requests: Iterable[SignalRequest]) -> tuple[tuple[str, str], ...
     return tuple(sorted((each.workload, each.pods) for each in requests if each.pods is not None))
 
 
-def overrides_of(signals: Signals | None) -> tuple[Override, ...]:
-    """Convert the overrides of a resource. If only `latency` is given, it also serves as `duration`.
+def metric_of(name: str, override: api.Override) -> Metric:
+    """Convert one override of a resource.
 
     Most exporters create a labeled gauge with the first run, so a scraped pod without it has no runs.
     """
+    return Metric(
+        override.metric,
+        MetricKind(override.kind),
+        tuple(sorted((override.matchers or {}).items())),
+        1.0 if override.scale is None else float(override.scale),
+        late=name == "inFlight",
+    )
+
+
+def overrides_of(signals: Signals | None) -> tuple[Override, ...]:
+    """Convert the overrides of a resource. If only `latency` is given, it also serves as `duration`."""
     if signals is None or not signals.overrides:
         return ()
-    metrics = {
-        FIELDS[name]: Metric(
-            override.metric,
-            MetricKind(override.kind),
-            tuple(sorted((override.matchers or {}).items())),
-            1.0 if override.scale is None else float(override.scale),
-            late=name == "inFlight",
-        )
-        for name, override in signals.overrides.items()
-    }
+    metrics = {FIELDS[name]: metric_of(name, override) for name, override in signals.overrides.items()}
     if "successful_duration" in metrics:
         metrics.setdefault("duration", metrics["successful_duration"])
     return tuple(Override(field, metrics[field]) for field in sorted(metrics))

@@ -1,0 +1,289 @@
+"""Finds the metrics of objects that name none, and checks the overrides of those that do.
+
+The operator looks at the series of an object's current pods until their runs have confirmed the result. It looks again
+only after a release, after a change of the spec, or when the chosen series have ended. So it sends no query at rest.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import time
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from math import inf
+from typing import Final
+
+from agentscaler.api.conditions import Reason
+from agentscaler.catalog.inventory import Inventory
+from agentscaler.controller.observe.batch import Reading
+from agentscaler.controller.observe.pod_names import PodNames
+from agentscaler.controller.tracked_object import TrackedObject, WorkItem
+from agentscaler.core.model.observation import Health, Observation, SignalName
+from agentscaler.frameworks.recognition import Recognition, has_contract, recognize
+from agentscaler.frameworks.unmatched import OVERRIDES_PATH, unmatched
+from agentscaler.policy.mapping import LOAD_INPUTS, FoundMetrics, MetricCheck
+from agentscaler.signals.collector import Collector
+from agentscaler.signals.query.request import SignalRequest, metric_of
+from agentscaler.tasks.background import BackgroundReads
+
+FIRST_PAUSE_SECONDS: Final = 15.0
+"""The seconds between the first two looks at a release. Each further pause is twice as long."""
+MAX_PAUSE_SECONDS: Final = 60.0
+"""The longest pause in seconds, and so the longest delay after a service's first request."""
+QUIET_PAUSE_SECONDS: Final = 600.0
+"""The seconds between two looks at a service that seems quiet while an override matches nothing."""
+SIDECAR_DELAY_SECONDS: Final = 60.0
+"""The seconds for which a mesh sidecar must be alone in showing runs. The service's own series can arrive later."""
+MAX_LOOKS_PER_PASS: Final = 10
+"""Limit on the objects that are looked at in one pass. After an upgrade of the operator, all may be due."""
+PATIENCE_SECONDS: Final = 0.5
+"""How long a pass waits for these queries. A later result appears in the object's next pass."""
+MAX_WARNING_LENGTH: Final = 1024
+"""The characters of a warning that the status schema accepts."""
+_OF_MISSING_SERIES: Final = {str(Reason.WRONG_FRAMEWORK), str(Reason.NO_RUNS_YET), str(Reason.SIGNALS_EMPTY)}
+"""The reasons for which an override that matches nothing is the likely cause."""
+
+Names = frozenset[str] | None
+
+
+@dataclass(slots=True)
+class _Search:
+    """The looks at one release of an object, with one spec. Times are Unix seconds."""
+
+    subject: tuple[str, int]
+    """The version of the pod template, and the generation of the spec."""
+    fingerprint: str
+    """The same for the status, without the parts of the spec that do not affect the result."""
+    is_over: bool
+    is_due: bool
+    """Whether something has happened that needs a look, even if the service is quiet."""
+    needs_pods: bool = False
+    names: Names = None
+    """The metric names that the pods had when the mapped series were last missing."""
+    looked_at: float = -inf
+    pause_seconds: float = 0.0
+    sidecar_runs_since: float = inf
+
+    def is_certain(self, best: Recognition | None, now: float) -> bool:
+        """Record the result of a look, and return whether later looks would not change it."""
+        if best is None or not best.has_runs:
+            return False
+        if not best.exporter.is_sidecar:
+            return True
+        self.sidecar_runs_since = min(self.sidecar_runs_since, now)
+        return now - self.sidecar_runs_since >= SIDECAR_DELAY_SECONDS
+
+
+class Discovery:
+    """Keeps `TrackedObject.found_metrics` up to date.
+
+    Args:
+        collector: Queries the servers.
+        names_of: Returns the metric names of an object's pods while its mapped series are missing, given its UID.
+    """
+
+    def __init__(self, collector: Collector, names_of: Callable[[str], Names]) -> None:
+        self._collector = collector
+        self._names_of = names_of
+        self._searches: dict[str, _Search] = {}
+        self._queries: BackgroundReads[str] = BackgroundReads()
+
+    async def review(
+        self, items: Sequence[WorkItem], readings: Mapping[str, Reading], now: float
+    ) -> dict[str, Reading]:
+        """Look at the objects that are due, and return the readings that are still valid.
+
+        An object whose inputs have just changed loses its reading. It stays due, and the next pass reads the new ones.
+        """
+        checked = [item.tracked for item in items if item.uid in readings and _is_checked(item.tracked)]
+        due = [each for each in checked if self._is_due(each, readings[each.record.uid], now)]
+        due.sort(key=lambda each: self._searches[each.record.uid].looked_at)
+        looks = {
+            each.record.uid: partial(self._look, each, readings[each.record.uid], now)
+            for each in due[:MAX_LOOKS_PER_PASS]
+        }
+        await self._queries.run(looks, time.monotonic() + PATIENCE_SECONDS)
+        valid = dict(readings)
+        for tracked in checked:
+            uid = tracked.record.uid
+            if _has_new_inputs(tracked):
+                del valid[uid]
+            elif miss := _first_miss(tracked.found_metrics):
+                valid[uid] = _with_cause(valid[uid], miss)
+        return valid
+
+    def needs_pods(self, uid: str) -> bool:
+        """Return whether the next pass must list an object's pods."""
+        return uid in self._searches and self._searches[uid].needs_pods
+
+    def forget(self, uid: str) -> None:
+        """Remove a deleted object."""
+        self._searches.pop(uid, None)
+
+    def close(self) -> None:
+        """Abandon the queries in progress."""
+        self._queries.close()
+
+    def _is_due(self, tracked: TrackedObject, reading: Reading, now: float) -> bool:
+        live, seen = reading.live, reading.observation
+        # During a rollout, the old pods and the new ones may have different exporters.
+        if live.workload is None or live.workload.rolling_out or not live.ready_replicas:
+            return False
+        if seen.signal(SignalName.TARGETS_UP).health is Health.ERROR:
+            return False
+        if tracked.found_metrics is None and _shows_contract(tracked, seen):
+            self.forget(tracked.record.uid)
+            return False
+        search = self._search(tracked, live.workload.template.version)
+        names = self._names_of(tracked.record.uid)
+        search.is_due |= names is not None and names != search.names
+        search.names = names
+        search.is_due |= bool(_first_miss(tracked.found_metrics)) and now - search.looked_at >= QUIET_PAUSE_SECONDS
+        is_wanted = search.is_due or (not search.is_over and _may_learn_more(tracked, reading))
+        search.needs_pods = is_wanted
+        return is_wanted and live.pods_known and now - search.looked_at >= search.pause_seconds
+
+    def _search(self, tracked: TrackedObject, version: str) -> _Search:
+        """Return the search for an object's current release and spec. The status shows whether it is already over."""
+        record, found = tracked.record, tracked.found_metrics
+        search = self._searches.get(record.uid)
+        if search is None or search.subject != (version, record.generation):
+            fingerprint = _fingerprint(tracked, version)
+            is_over = found is not None and found.confirmed_for == fingerprint
+            search = _Search((version, record.generation), fingerprint, is_over=is_over, is_due=not is_over)
+            self._searches[record.uid] = search
+        return search
+
+    async def _look(self, tracked: TrackedObject, reading: Reading, now: float) -> None:
+        uid = tracked.record.uid
+        search = self._searches.get(uid)
+        if search is None or tracked.request is None or not _is_checked(tracked):
+            return
+        check = _check(tracked)
+        search.looked_at = now
+        search.pause_seconds = min(max(2 * search.pause_seconds, FIRST_PAUSE_SECONDS), MAX_PAUSE_SECONDS)
+        current_pods = PodNames().pattern((pod for pod in reading.live.pods if not pod.terminating), now)
+        request = replace(tracked.request, pods=current_pods)
+        inventory = await self._collector.inventory(request, now) if check.recognizes else Inventory()
+        misses = await self._unmatched_overrides(request, check, now)
+        if inventory is None or misses is None or self._searches.get(uid) is not search:
+            return
+        if misses and not inventory.series and not reading.observation.value(SignalName.TARGETS_UP):
+            return  # Pods that are not scraped yet may still turn out to export the contract.
+        search.is_due = False
+        if has_contract(inventory):
+            tracked.found_metrics = None
+            search.is_over = True
+            return
+        best = recognize(inventory, request.latency_target_seconds)
+        is_certain = search.is_certain(best, now)
+        found = _found(tracked.found_metrics, check, best, misses, is_certain=is_certain)
+        # Without an exporter, the user's own metrics must show the runs.
+        is_mapped = best is None and not check.overrides.keys().isdisjoint(LOAD_INPUTS)
+        search.is_over = (is_certain or is_mapped) and not misses
+        tracked.found_metrics = found and replace(found, confirmed_for=search.fingerprint if search.is_over else "")
+
+    async def _unmatched_overrides(
+        self, request: SignalRequest, check: MetricCheck, now: float
+    ) -> dict[str, str] | None:
+        """Return the message of each override that matches nothing, or None if the query fails."""
+        overrides = check.overrides
+        if not overrides:
+            return {}
+        metrics = {name: metric_of(name, each) for name, each in overrides.items()}
+        selections = await self._collector.selections(request, metrics, now)
+        if selections is None:
+            return None
+        messages = {name: unmatched(name, overrides[name], each) for name, each in selections.items()}
+        return {name: message for name, message in messages.items() if message}
+
+
+def _found(
+    before: FoundMetrics | None,
+    check: MetricCheck,
+    best: Recognition | None,
+    misses: Mapping[str, str],
+    *,
+    is_certain: bool,
+) -> FoundMetrics | None:
+    """Return the result of a look. New pods that show nothing yet keep the exporter of their predecessors."""
+    warnings = tuple(each[:MAX_WARNING_LENGTH] for each in misses.values())
+    has_exporter = before is not None and bool(before.exporter) and check.recognizes
+    if before is not None and has_exporter and (best is None or (best.exporter.is_sidecar and not is_certain)):
+        kept = tuple(each for each in before.warnings if not each.startswith(OVERRIDES_PATH))
+        return replace(before, warnings=warnings + kept)
+    own = check.overrides
+    if best is None:
+        return FoundMetrics(warnings=warnings) if own else None
+    replaced = {name for name in own if name not in best.inputs or own[name].metric != best.inputs[name].metric}
+    warnings += tuple(text for name, text in best.warnings if name not in replaced)
+    return FoundMetrics(best.exporter.name, best.inputs, warnings)
+
+
+def _is_checked(tracked: TrackedObject) -> bool:
+    return tracked.resolved is not None and tracked.resolved.metric_check is not None
+
+
+def _check(tracked: TrackedObject) -> MetricCheck:
+    assert tracked.resolved is not None
+    assert tracked.resolved.metric_check is not None
+    return tracked.resolved.metric_check
+
+
+def _shows_contract(tracked: TrackedObject, seen: Observation) -> bool:
+    """Return whether the signals alone show that the pods export the agent contract, so that no query is needed."""
+    check = _check(tracked)
+    if not check.recognizes:
+        return False
+    own = check.overrides
+    names = [SignalName.APPLIED_GENERATION]
+    if "requests" not in own:
+        names.append(SignalName.REQUEST_RATE_600)
+    if not own:
+        names.append(SignalName.IN_FLIGHT)
+    return any(seen.signal(name).value is not None for name in names)
+
+
+def _may_learn_more(tracked: TrackedObject, reading: Reading) -> bool:
+    """Return whether another look can differ from the last. That of a quiet service cannot."""
+    seen = reading.observation
+    return (
+        tracked.found_metrics is None
+        or any(seen.signal(name).value for name in (SignalName.REQUEST_RATE_60, SignalName.IN_FLIGHT))
+        or any(reason == Reason.WRONG_FRAMEWORK for reason, _ in seen.problems)
+        # Without scrapes, as with pushed metrics, nothing else notices that the mapped series are missing.
+        or (not seen.value(SignalName.TARGETS_UP) and seen.value(SignalName.REQUEST_RATE_60) is None)
+        # The series of the old pods hide that the new ones have none.
+        or any(pod.terminating for pod in reading.live.pods)
+    )
+
+
+def _has_new_inputs(tracked: TrackedObject) -> bool:
+    """Return whether the signals of this pass were read from other metrics than those that have just been found."""
+    found = tracked.found_metrics
+    used = tracked.resolved.found_metrics if tracked.resolved is not None else None
+    return found is not used and _check(tracked).recognizes and (found and found.inputs) != (used and used.inputs)
+
+
+def _first_miss(found: FoundMetrics | None) -> str:
+    """Return the warning about the first override that matches nothing, or ""."""
+    warnings = found.warnings if found is not None else ()
+    return next((each for each in warnings if each.startswith(OVERRIDES_PATH)), "")
+
+
+def _with_cause(reading: Reading, miss: str) -> Reading:
+    """Name the override that matches nothing in the message about missing series."""
+    seen = reading.observation
+    problems = tuple((reason, miss if reason in _OF_MISSING_SERIES else text) for reason, text in seen.problems)
+    return replace(reading, observation=replace(seen, problems=problems))
+
+
+def _fingerprint(tracked: TrackedObject, version: str) -> str:
+    """Identify everything on which the result of a look depends, apart from the series."""
+    check = _check(tracked)
+    target_seconds = tracked.request.latency_target_seconds if tracked.request is not None else None
+    overrides = {name: each.model_dump(mode="json") for name, each in check.overrides.items()}
+    parts = [version, check.recognizes, target_seconds, overrides]
+    return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]

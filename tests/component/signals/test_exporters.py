@@ -1,0 +1,165 @@
+"""Each recognized exporter yields the right signals. Prometheus is real, and the series are modelled."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass, replace
+
+import pytest
+
+from agentscaler.api.signals import Override, Signals
+from agentscaler.controller.resolve import REQUIRED
+from agentscaler.core.model.observation import SignalName as S
+from agentscaler.frameworks.recognition import Recognition, recognize
+from agentscaler.frameworks.unmatched import unmatched
+from agentscaler.policy.mapping import METRICS_ONLY
+from agentscaler.signals.query.plan import MAX_QUERIES
+from agentscaler.signals.query.request import SignalRequest, metric_of, overrides_of
+from harness.prometheus import Prometheus
+from tests.support.signals import exporters
+from tests.support.signals.exporters import Requests
+from tests.support.signals.stage import NOW, collector, pod_name, request
+
+pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
+
+TARGET_SECONDS = 30.0
+SCRAPE_SECONDS = 15
+TRAFFIC = (
+    Requests("POST", "/run", 200, 4.0, 1.6),
+    Requests("POST", "/run", 503, 8.0, 0.2),
+    Requests("POST", "/run", 429, 8.0, 0.2),
+    Requests("GET", "/health", 200, 0.001, 1.0),
+    Requests("GET", "/metrics", 200, 0.001, 1.0),
+)
+"""The counts are per second. A fifth of the two runs fail, and 9.6 are in flight on average."""
+GAUGE = 11.0
+OF_SUCCESSES, OF_ALL_RUNS = 4.875, 8.75
+"""The p95 that the buckets give."""
+
+
+@dataclass(frozen=True)
+class Case:
+    model: exporters.Model
+    exporter: str
+    warnings: tuple[str, ...] = ()
+    rate: float = 2.0
+    errors: float = 0.2
+    latency: float | None = OF_SUCCESSES
+    in_flight: float = 9.6
+
+
+CASES = {
+    "otel": Case(exporters.opentelemetry, "opentelemetry", in_flight=GAUGE),
+    "old-otel": Case(exporters.old_opentelemetry, "opentelemetry", ("end at 10 s, below the latency target of 30 s",)),
+    "genai": Case(exporters.generative_ai, "opentelemetry"),
+    "fastapi": Case(
+        exporters.fastapi,
+        "prometheus-fastapi-instrumentator",
+        ("excluded_handlers", "should_group_status_codes=False", "inprogress_labels=True"),
+        errors=0.1,
+        latency=7.5,
+    ),
+    "flask": Case(exporters.flask, "prometheus-flask-exporter"),
+    "django": Case(exporters.django, "django-prometheus", latency=OF_ALL_RUNS),
+    "express": Case(exporters.express(), "express-prom-bundle", ("includeMethod",), 4.0, 0.1, latency=4.71875),
+    "express-path": Case(exporters.express("path"), "express-prom-bundle"),
+    "express-method": Case(exporters.express("method", "path"), "express-prom-bundle"),
+    "spring": Case(exporters.micrometer, "micrometer", ("has no buckets",), latency=None, in_flight=GAUGE),
+    "aspnet": Case(
+        exporters.prometheus_net, "prometheus-net", ("exception as status 200",), latency=3.9936, in_flight=GAUGE
+    ),
+    "go": Case(exporters.promhttp, "promhttp", latency=OF_ALL_RUNS, in_flight=GAUGE),
+    "istio": Case(exporters.istio, "istio"),
+    "linkerd": Case(exporters.linkerd, "linkerd", ("only until its headers",)),
+    "flask-in-istio": Case(exporters.together(exporters.istio, exporters.flask), "prometheus-flask-exporter"),
+}
+
+
+@pytest.fixture(scope="module")
+def url() -> Iterator[str]:
+    text: list[str] = []
+    for seconds in range(0, 601, SCRAPE_SECONDS):
+        completed = [replace(each, count=each.count * (seconds + 100)) for each in TRAFFIC]
+        for name, case in CASES.items():
+            target = {"namespace": "agents", "pod": pod_name(name), "job": "agents", "instance": name}
+            text += exporters.lines(case.model(completed, GAUGE), target, NOW - 600 + seconds)
+    prometheus = Prometheus()
+    prometheus.backfill("\n".join([*text, "# EOF", ""]))
+    with prometheus:
+        yield prometheus.url
+
+
+async def recognized(url: str, *names: str) -> list[Recognition]:
+    signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
+    await signals.collect([request()], NOW)  # detects the server's capabilities
+    inventories = [await signals.inventory(request(name, pods=pod_name(name)), NOW) for name in names]
+    await signals.close()
+    return [recognize(each, TARGET_SECONDS) for each in inventories]
+
+
+def mapped(workload: str, found: Recognition) -> SignalRequest:
+    overrides = overrides_of(Signals(overrides=dict(found.inputs)))
+    return request(workload, preset=METRICS_ONLY, overrides=overrides, has_builtin_overrides=True, required=REQUIRED)
+
+
+@pytest.mark.parametrize("name", CASES)
+async def test_an_exporter_yields_the_right_signals_or_a_warning(url: str, name: str) -> None:
+    case = CASES[name]
+    (found,) = await recognized(url, name)
+    assert (found.exporter.name, found.has_runs) == (case.exporter, True)
+    for (_, warning), expected in zip(found.warnings, case.warnings, strict=True):
+        assert expected in warning
+
+    signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
+    (seen,) = (await signals.collect([mapped(name, found)], NOW)).values()
+    await signals.close()
+    measured = [seen.value(each) for each in (S.REQUEST_RATE_60, S.ERROR_RATIO, S.LATENCY, S.IN_FLIGHT)]
+    assert measured == pytest.approx([case.rate, case.errors, case.latency, case.in_flight], rel=0.01)
+    assert seen.problems == ()
+
+
+async def test_a_thousand_objects_need_no_more_queries_than_one_of_each_exporter(url: str) -> None:
+    found = await recognized(url, *CASES)
+    one_of_each = [mapped(name, each) for name, each in zip(CASES, found, strict=True)]
+    others = [mapped(f"service-{number}", found[number % len(found)]) for number in range(1000 - len(found))]
+    queries = []
+    for requests in (one_of_each, one_of_each + others):
+        signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
+        observations = await signals.collect(requests, NOW)
+        queries.append(sum(signals.last_tick_queries.values()))
+        await signals.close()
+        assert [observations[each.uid].problems for each in one_of_each] == [()] * len(CASES)
+    assert queries[0] == queries[1] <= MAX_QUERIES + len(CASES)
+
+
+@pytest.mark.parametrize(
+    ("name", "override", "expected"),
+    [
+        ("requests", {"matchers": {"method": "POST"}}, ""),
+        (
+            "requests",
+            {"matchers": {"method": "post"}},
+            'the values of method in flask_http_request_total are "GET", "POST"',
+        ),
+        ("requests", {"matchers": {"verb": "POST"}}, "flask_http_request_total has no label verb"),
+        ("requests", {"matchers": {"method": "GET", "status": "503"}}, "although each matcher alone does"),
+        ("requests", {"metric": "flask_http_request"}, "Write metric: flask_http_request_total."),
+        ("requests", {"kind": "Histogram"}, "the pods export no histogram flask_http_request_total"),
+        ("failedRequests", {"matchers": {"status": "500"}}, ""),
+        ("failedRequests", {"matchers": {"error_type": "~.+"}}, ""),
+        ("failedRequests", {"metric": "errors_total"}, ""),
+        ("failedRequests", {"matchers": {"code": "~5.."}}, "flask_http_request_total has no label code"),
+    ],
+)
+async def test_an_override_that_matches_nothing_is_explained(
+    url: str, name: str, override: dict, expected: str
+) -> None:
+    written = Override.model_validate({"metric": "flask_http_request_total", "kind": "Counter", **override})
+    signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
+    await signals.collect([request()], NOW)
+    wanted = request("flask", pods=pod_name("flask"))
+    selections = await signals.selections(wanted, {name: metric_of(name, written)}, NOW)
+    await signals.close()
+    message = unmatched(name, written, selections[name])
+    assert expected in message
+    assert bool(message) is bool(expected)
