@@ -36,7 +36,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-released test-protocols test-queues test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -88,6 +88,9 @@ test-protocols: setup ## Test the gate with real agent servers and provider SDKs
 
 test-queues: tools ## Test queue workers with Redis, redis_exporter, Celery and BullMQ (needs redis-server; about 4 minutes)
 	$(BIN)/python -m pytest --verbose e2e/queues
+
+test-exporters: tools ## Recognize real exporters in Python, Node.js, Go and Java services (needs Maven; compiles Prometheus once; about 5 minutes)
+	$(BIN)/python -m pytest --verbose -rP e2e/exporters
 
 test-servers: setup ## Run every query on the oldest and newest Prometheus and on VictoriaMetrics, and test with RabbitMQ (needs victoria-metrics and rabbitmq-server; about 5 minutes)
 	$(BIN)/python -m pytest --verbose e2e/servers
@@ -198,6 +201,7 @@ lock: ## Upgrade the dependencies and rewrite the lock files
 	$(COMPILE) -c requirements/dev.lock -o benchmarks/live/pods/requirements.lock benchmarks/live/pods/requirements.in
 	$(COMPILE) -o e2e/agents/langgraph/requirements.lock e2e/agents/langgraph/requirements.in
 	$(COMPILE) -o e2e/agents/mcp/requirements.lock e2e/agents/mcp/requirements.in
+	$(COMPILE) -o e2e/exporters/requirements.lock e2e/exporters/requirements.in
 	$(COMPILE) -o e2e/protocols/requirements.lock e2e/protocols/requirements.in
 	$(COMPILE) -o e2e/protocols/adk.lock e2e/protocols/adk.in
 	$(COMPILE) -o e2e/protocols/hayhooks.lock e2e/protocols/hayhooks.in

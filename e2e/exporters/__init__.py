@@ -1,0 +1,1 @@
+"""Tests of exporter recognition with the real libraries."""

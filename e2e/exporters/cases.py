@@ -1,0 +1,114 @@
+"""Each exporter with its default settings, and with the fixes that the operator's warnings name."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any
+
+BUCKETS = [3, 7.5, 15, 30, 60, 120]
+"""What the warnings suggest for a target of 30 seconds."""
+SPRING_BUCKETS = (
+    "management.metrics.distribution.slo.http.server.requests=3000ms,7500ms,15000ms,30000ms,60000ms,120000ms"
+)
+FASTAPI = "prometheus-fastapi-instrumentator"
+
+
+@dataclass(frozen=True)
+class Case:
+    program: str
+    exporter: str
+    latency: tuple[float, float] | None
+    """The bucket that must contain the p95, in seconds. None if the exporter has no buckets."""
+    warnings: tuple[str, ...] = ()
+    """A part of each expected warning."""
+    options: dict[str, Any] = field(default_factory=dict)
+    variables: dict[str, str] = field(default_factory=dict)
+    arguments: tuple[str, ...] = ()
+    has_gauge: bool = False
+    sees_429: bool = True
+    counts_probes: bool = False
+    metric: str = ""
+    """The name of the latency histogram, if the case is about its spelling."""
+
+
+def opentelemetry(metric: str, *, is_stable: bool = True, **options: Any) -> Case:
+    variables = {"EXPORTER": "opentelemetry", "OTEL_SEMCONV_STABILITY_OPT_IN": "http" if is_stable else ""}
+    bounds = str(BUCKETS if is_stable else [round(1000 * bound) for bound in BUCKETS])
+    fix = f"Add a view to the MeterProvider that sets its bucket boundaries to {bounds}"
+    warnings = (f"end at 10 s, below the latency target of 30 s. {fix}",)
+    is_fixed = "buckets" in options
+    return Case(
+        "fastapi",
+        "opentelemetry",
+        (0, 3) if is_fixed else (0.5, 1),
+        () if is_fixed else warnings,
+        options,
+        variables,
+        has_gauge=True,
+        metric=metric,
+    )
+
+
+def instrumentator(latency: tuple[float, float], *warnings: str, **more: Any) -> Case:
+    return Case("fastapi", FASTAPI, latency, warnings, variables={"EXPORTER": "instrumentator"}, **more)
+
+
+CASES = {
+    "opentelemetry": opentelemetry("http_server_request_duration_seconds"),
+    "opentelemetry-old": opentelemetry("http_server_duration_milliseconds", is_stable=False),
+    "opentelemetry-dots-fixed": opentelemetry("http.server.request.duration_seconds", push=True, buckets=BUCKETS),
+    # The histograms of FastAPI and Django have no status, so their p95 is that of the slower, failed runs.
+    "fastapi": instrumentator(
+        (3, 4),
+        "probes lower the measured latency. Pass excluded_handlers=",
+        "Pass should_group_status_codes=False",
+        "Pass inprogress_labels=True",
+        options={"instrumentator": {"should_instrument_requests_inprogress": True}},
+        sees_429=False,
+    ),
+    "fastapi-fixed": instrumentator(
+        (3, 4),
+        options={
+            "instrumentator": {
+                "excluded_handlers": ["/health", "/metrics"],
+                "should_group_status_codes": False,
+                "should_instrument_requests_inprogress": True,
+                "inprogress_labels": True,
+            }
+        },
+        has_gauge=True,
+    ),
+    "fastapi-buckets": instrumentator(
+        (3, 7.5),
+        options={
+            "instrumentator": {"should_group_status_codes": False},
+            "instrument": {"latency_lowr_buckets": BUCKETS},
+        },
+        metric="http_request_duration_seconds",
+    ),
+    "flask": Case("flask", "prometheus-flask-exporter", (0.5, 1), (f"Pass buckets={BUCKETS} to",)),
+    "flask-fixed": Case("flask", "prometheus-flask-exporter", (0, 3), options={"buckets": BUCKETS}),
+    "django": Case("django", "django-prometheus", (2.5, 5)),
+    "django-buckets": Case("django", "django-prometheus", (3, 7.5), options={"PROMETHEUS_LATENCY_BUCKETS": BUCKETS}),
+    "express": Case(
+        "express",
+        "express-prom-bundle",
+        (0.3, 1.5),
+        (f"Pass buckets: {BUCKETS} to", "Pass includeMethod: true"),
+        counts_probes=True,
+    ),
+    "express-paths": Case("express", "express-prom-bundle", (0, 3), options={"includePath": True, "buckets": BUCKETS}),
+    "express-fixed": Case(
+        "express", "express-prom-bundle", (0, 3), options={"includeMethod": True, "buckets": BUCKETS}
+    ),
+    "go": Case("go", "promhttp", (0.5, 1), ("Set Buckets: []float64{3, 7.5, 15, 30, 60, 120}",), has_gauge=True),
+    "go-fixed": Case("go", "promhttp", (0, 3), options={"Buckets": BUCKETS}, has_gauge=True),
+    "spring": Case(
+        "spring",
+        "micrometer",
+        None,
+        (f"has no buckets, so the latency is unknown. Set {SPRING_BUCKETS}",),
+        has_gauge=True,
+    ),
+    "spring-fixed": Case("spring", "micrometer", (0, 3), arguments=(f"--{SPRING_BUCKETS}",), has_gauge=True),
+}

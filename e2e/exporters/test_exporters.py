@@ -1,0 +1,172 @@
+"""A manifest with only a target and objectives measures services that use the real exporter libraries.
+
+The API server, Prometheus and the operator are real. The kubelet is simulated, so each service is a process that runs
+beside its pod. All services run at the same time, under the same load.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from contextlib import ExitStack
+from itertools import count, cycle
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+import pytest
+import yaml
+
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, PODS
+from e2e.exporters.cases import CASES, Case
+from e2e.exporters.programs import PROGRAMS, Command
+from harness.cluster import ControlPlane
+from harness.process import Process, free_port, wait_until
+from harness.prometheus import Prometheus
+from tests.support.process.process import running
+
+NAMESPACE = "default"
+START_SECONDS = 600.0
+LOAD_SECONDS = 150.0
+"""The load lasts longer than the window of ratios and quantiles."""
+RUN_RATE, PROBE_RATE = 2.0, 1.0
+SUCCESS_SECONDS, FAILURE_SECONDS = 0.6, 3.1
+RUNS = [*[("200", SUCCESS_SECONDS)] * 7, *((status, FAILURE_SECONDS) for status in ("503", "429", "exception"))]
+"""The status and duration of ten runs. A status that is no number raises an exception that no handler catches."""
+MEAN_SECONDS = sum(seconds for _, seconds in RUNS) / len(RUNS)
+
+
+def create_deployment(cluster: ControlPlane, name: str) -> str:
+    """Return the name of the Deployment's pod."""
+    container = {"name": "agent", "image": "agent:1", "resources": {"limits": {"memory": "4Gi"}}}
+    template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}}
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+    metadata = {"name": name, "namespace": NAMESPACE}
+    cluster.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": spec})
+    path = f"{PODS.path(NAMESPACE)}?labelSelector=app={name}"
+    return str(wait_until(lambda: cluster.get(path)["items"], START_SECONDS, "a pod")[0]["metadata"]["name"])
+
+
+def bare_manifest(name: str) -> dict[str, Any]:
+    return {
+        "apiVersion": "agentscaler.dev/v1alpha1",
+        "kind": "AgentDeployment",
+        "metadata": {"name": name, "namespace": NAMESPACE},
+        "spec": {
+            "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name},
+            "objectives": {"latency": {"quantile": "0.95", "targetMilliseconds": 30000}},
+        },
+    }
+
+
+def prometheus_for(cases: dict[str, Case], pods: dict[str, str], ports: dict[str, int]) -> Prometheus:
+    """Return a server that scrapes the services, and that keeps the dots in the names of pushed metrics."""
+    targets = [
+        (f"127.0.0.1:{ports[name]}", {"namespace": NAMESPACE, "pod": pods[name]})
+        for name, case in cases.items()
+        if not case.options.get("push")
+    ]
+    prometheus = Prometheus(static_targets=targets, program="prometheus", extra_flags=["--web.enable-otlp-receiver"])
+    configuration = yaml.safe_load(prometheus.config.read_text())
+    configuration["otlp"] = {
+        "translation_strategy": "NoUTF8EscapingWithSuffixes",
+        "promote_resource_attributes": ["namespace", "pod"],
+    }
+    prometheus.config.write_text(yaml.safe_dump(configuration))
+    return prometheus
+
+
+def service(case: Case, command: Command, pod: str, port: int, *, prometheus: Prometheus, log: Path) -> Process:
+    variables = {
+        "PORT": str(port),
+        "OPTIONS": json.dumps(case.options),
+        "OTLP_URL": f"{prometheus.url}/api/v1/otlp/v1/metrics",
+        "OTEL_RESOURCE_ATTRIBUTES": f"namespace={NAMESPACE},pod={pod}",
+        "SERVER_ADDRESS": "127.0.0.1",
+        "SERVER_PORT": str(port),
+        "MANAGEMENT_ENDPOINTS_WEB_EXPOSURE_INCLUDE": "prometheus",
+        "MANAGEMENT_ENDPOINTS_WEB_BASEPATH": "/",
+        "MANAGEMENT_ENDPOINTS_WEB_PATHMAPPING_PROMETHEUS": "metrics",
+    }
+    return Process([*command, *case.arguments], log, env=variables | case.variables)
+
+
+async def send_load(ports: list[int]) -> float:
+    """Send runs and probes at constant rates. Return the Unix time at which the last ones were sent."""
+
+    async def send(method: str, url: str) -> None:
+        async with session.request(method, url) as response:
+            await response.read()
+
+    async def repeat(rate: float, method: str, paths: list[str]) -> None:
+        for number, path in zip(count(), cycle(paths)):
+            if number / rate > LOAD_SECONDS:
+                return
+            await asyncio.sleep(start + number / rate - time.time())
+            for port in ports:
+                tasks.create_task(send(method, f"http://127.0.0.1:{port}{path}"))
+
+    start = time.time()
+    connector = aiohttp.TCPConnector(limit=0, force_close=True)
+    async with aiohttp.ClientSession(connector=connector) as session, asyncio.TaskGroup() as tasks:
+        tasks.create_task(repeat(RUN_RATE, "POST", [f"/run?status={status}&seconds={took}" for status, took in RUNS]))
+        tasks.create_task(repeat(PROBE_RATE, "GET", ["/health"]))
+    return start + LOAD_SECONDS
+
+
+@pytest.fixture(scope="module")
+def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict, dict]]:
+    """The status of each service, and the signals of its last decision under load."""
+    directory = tmp_path_factory.mktemp("exporters")
+    cases = {name: case for name, case in CASES.items() if any(f"[{name}]" in x.name for x in request.session.items)}
+    commands = {name: PROGRAMS[name](directory / name) for name in {case.program for case in cases.values()}}
+    ports = {name: free_port() for name in cases}
+    with ExitStack() as stack:
+        cluster = stack.enter_context(ControlPlane(pod_startup_seconds=0))
+        cluster.install_crds()
+        pods = {name: create_deployment(cluster, name) for name in cases}
+        prometheus = stack.enter_context(prometheus_for(cases, pods, ports))
+        for name, case in cases.items():
+            log = directory / f"{name}.log"
+            process = service(case, commands[case.program], pods[name], ports[name], prometheus=prometheus, log=log)
+            stack.callback(process.stop)
+            process.start_serving(f"http://127.0.0.1:{ports[name]}/health", name, START_SECONDS)
+        operator = stack.enter_context(running(directory, cluster.kubeconfig, prometheus=prometheus.url))
+        cluster.apply([bare_manifest(name) for name in cases])
+        ended_at = asyncio.run(send_load(list(ports.values())))
+
+        def result(name: str) -> tuple[dict, dict]:
+            records = operator.get(f"/records?namespace={NAMESPACE}&name={name}").json()["records"]
+            last = max((each for each in records if each["now"] <= ended_at), key=lambda each: each["now"])
+            return cluster.get(AGENT_DEPLOYMENTS.path(NAMESPACE, name))["status"], last["observation"]["signals"]
+
+        return {name: result(name) for name in cases}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_exporter(results: dict[str, tuple[dict, dict]], name: str) -> None:
+    case = CASES[name]
+    status, signals = results[name]
+    metrics = status["metrics"]
+    values = {signal: each.get("value") for signal, each in signals.items() if each["health"] == "Fresh"}
+    shown = ("requestRate60", "errorRatio", "latency", "serviceTime120", "inFlight")
+    print({signal: values.get(signal) for signal in shown}, *metrics.get("warnings", ()), sep="\n")
+
+    assert metrics["exporter"] == case.exporter
+    assert not case.metric or metrics["inputs"]["latency"]["metric"] == case.metric
+    assert {each["type"]: each["status"] for each in status["conditions"]}["Ready"] == "True"
+    for warning, expected in zip(metrics.get("warnings", ()), case.warnings, strict=True):
+        assert expected in warning
+
+    rate = RUN_RATE + PROBE_RATE * case.counts_probes
+    failed_rate = RUN_RATE * (0.3 if case.sees_429 else 0.2)
+    assert values["requestRate60"] == pytest.approx(rate, rel=0.1)
+    assert values["errorRatio"] == pytest.approx(failed_rate / rate, abs=0.03)
+    assert values["serviceTime120"] == pytest.approx(MEAN_SECONDS * RUN_RATE / rate, rel=0.15)
+    assert signals["inFlight"].get("derived", False) is not case.has_gauge
+    assert 1 <= values["inFlight"] <= 6
+    if case.latency is None:
+        assert "latency" not in values
+    else:
+        assert case.latency[0] < values["latency"] <= case.latency[1]
