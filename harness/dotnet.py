@@ -1,65 +1,124 @@
-"""C# programs, compiled once with Debian's Mono and cached outside the work tree."""
+"""C# projects, built once with the .NET 8 SDK and cached outside the work tree. No build needs NuGet."""
 
 from __future__ import annotations
 
 import fcntl
 import hashlib
+import os
 import shutil
 import subprocess
+import tempfile
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
+from typing import TYPE_CHECKING
 
+from harness import builder, prebuilt
 from harness.families import cache_directory
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
 
 ROOT = Path(__file__).parents[1]
 LIBRARY = ROOT / "clients" / "dotnet"
-PACKAGES = ("mono-mcs", "mono-runtime", "libmono-posix4.0-cil")
-"""The Debian packages of the compiler, the runtime, and the classes for signals and memory."""
-FLAGS = ("-warnaserror", "-warn:4", "-r:Mono.Posix")
+PROPERTIES = Path(__file__).with_name("dotnet.props")
+RUNTIME_DIRECTORIES = ("host", "shared")
+"""The parts of an installation that run a program, beside the `dotnet` command."""
+VARIABLES = {
+    "DOTNET_CLI_TELEMETRY_OPTOUT": "1",
+    "DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE": "1",
+    "DOTNET_GENERATE_ASPNET_CERTIFICATE": "false",
+    "DOTNET_NOLOGO": "1",
+    "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT": "1",
+    "DOTNET_TieredPGO": "0",
+}
+"""With these, the SDK contacts no server, needs no ICU library, and does not profile its own short runs."""
 
 
-def lacking() -> str:
-    """Return what is missing for C# and how to install it, or an empty string if nothing is."""
-    mono = shutil.which("mono")
-    # The class libraries share the runtime's prefix: <prefix>/bin/mono and <prefix>/lib/mono.
-    classes = mono and Path(mono).resolve().parents[1] / "lib" / "mono" / "gac" / "Mono.Posix"
-    if classes and classes.is_dir() and shutil.which("mcs"):
-        return ""
-    packages = " ".join(PACKAGES)
-    return f"C# needs Mono: apt-get install --no-install-recommends {packages} (Fedora: dnf install mono-devel)"
+def ensure_sdk() -> Path:
+    """Return the `dotnet` command, downloading the pinned SDK if there is one for this machine.
+
+    Raises:
+        RuntimeError: The download failed, or no SDK is pinned or installed.
+    """
+    packages = prebuilt.packages("dotnet")
+    if not packages:
+        installed = shutil.which("dotnet")
+        if installed is None:
+            raise RuntimeError("C# needs the .NET 8 SDK. Install it, and put `dotnet` on your PATH.")
+        return Path(installed).resolve()
+
+    def install(directory: Path) -> None:
+        builder.say(f"downloading {packages[0].name} {packages[0].version} from {packages[0].channel}")
+        (directory / "shared").mkdir()
+        with ThreadPoolExecutor() as downloads:
+            list(downloads.map(partial(prebuilt.install, directory=directory), packages))
+
+    return _cached("sdk", " ".join(package.sha256 for package in packages).encode(), install) / "dotnet"
 
 
 def ensure_tests() -> Path:
     """Return the test program of the client library. It must run in the library's directory."""
-    return ensure("tests", LIBRARY, LIBRARY / "tests")
+    project = LIBRARY / "tests"
+    return _cached("tests", _sources(LIBRARY, project), partial(_build, "build", project)) / "Tests.dll"
 
 
-def ensure(name: str, *directories: Path) -> Path:
-    """Return the program built from all sources in these directories, compiling it if necessary.
+def ensure_package() -> Path:
+    """Return the NuGet package of the client library."""
+    content = _sources(LIBRARY) + (LIBRARY / "README.md").read_bytes()
+    (package,) = _cached("package", content, partial(_build, "pack", LIBRARY)).glob("*.nupkg")
+    return package
 
-    If several processes call this at the same time, one compiles and the others wait.
 
-    Raises:
-        RuntimeError: The compiler is missing or failed. The message contains its output.
+def ensure_with_runtime(project: Path) -> Path:
+    """Return a directory with a project's program in `app`, and the runtime in `dotnet`."""
+
+    def make(directory: Path) -> None:
+        _build("build", project, directory / "app")
+        command = ensure_sdk()
+        for name in RUNTIME_DIRECTORIES:
+            shutil.copytree(command.with_name(name), directory / "dotnet" / name)
+        shutil.copy(command, directory / "dotnet")
+
+    return _cached(project.name, _sources(project), make)
+
+
+def _sources(*directories: Path) -> bytes:
+    """Return everything on which the result of a build depends."""
+    files = [file for directory in directories for file in sorted(directory.glob("*.cs*"))]
+    contents = (file.name.encode() + b"\0" + file.read_bytes() for file in (PROPERTIES, *files))
+    return b"\0".join((bytes(ensure_sdk()), *contents))
+
+
+def _build(verb: str, project: Path, output: Path) -> None:
+    """Run `dotnet build` or `dotnet pack` without writing to the work tree or the home directory."""
+    with tempfile.TemporaryDirectory(prefix="agentscaler-dotnet-") as scratch:
+        command: list[str | Path] = [
+            *(ensure_sdk(), verb, project, "--configuration=Release", f"--output={output}"),
+            f"--artifacts-path={scratch}/artifacts",
+            f"--source={scratch}",  # a feed without packages, instead of nuget.org
+            "--disable-build-servers",  # they would outlive the tests
+            f"--property:CustomAfterMicrosoftCommonProps={PROPERTIES}",
+        ]
+        environment = {**os.environ, **VARIABLES, "HOME": scratch, "DOTNET_CLI_HOME": scratch}
+        done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
+    if done.returncode != 0:
+        raise RuntimeError(f"`dotnet {verb}` failed for {project}:\n{done.stdout}{done.stderr}")
+
+
+def _cached(name: str, content: bytes, make: Callable[[Path], None]) -> Path:
+    """Return the directory that `make` has filled for this content.
+
+    If several processes call this at the same time, one does the work and the others wait.
     """
-    sources = [source for directory in directories for source in sorted(directory.glob("*.cs"))]
-    key = hashlib.sha256(" ".join((_compiler_version(), *FLAGS)).encode())
-    for source in sources:
-        key.update(source.name.encode() + b"\0" + source.read_bytes())
-    program = cache_directory() / "dotnet" / f"{name}-{key.hexdigest()[:16]}" / f"{name}.exe"
-    program.parent.mkdir(parents=True, exist_ok=True)
-    with program.with_suffix(".lock").open("w") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        if not program.exists():
-            unfinished = program.with_suffix(".unfinished")
-            command: list[str | Path] = ["mcs", *FLAGS, f"-out:{unfinished}", *sources]
-            done = subprocess.run(command, capture_output=True, text=True, check=False)
-            if done.returncode != 0:
-                raise RuntimeError(f"{name} does not compile:\n{done.stdout}{done.stderr}")
-            unfinished.replace(program)  # an atomic last step, so that an existing program is complete
-    return program
-
-
-def _compiler_version() -> str:
-    if problem := lacking():
-        raise RuntimeError(problem)
-    return subprocess.run(["mcs", "--version"], capture_output=True, text=True, check=True).stdout.strip()
+    directory = cache_directory() / "dotnet" / f"{name}-{hashlib.sha256(content).hexdigest()[:16]}"
+    directory.parent.mkdir(parents=True, exist_ok=True)
+    with directory.with_suffix(".lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not directory.exists():
+            unfinished = directory.with_suffix(".unfinished")
+            shutil.rmtree(unfinished, ignore_errors=True)
+            unfinished.mkdir()
+            make(unfinished)
+            unfinished.replace(directory)  # an atomic last step, so that an existing directory is complete
+    return directory

@@ -53,12 +53,20 @@ def available() -> dict[str, Package]:
     Raises:
         RuntimeError: ``AGENTSCALER_PREBUILT`` has an invalid value.
     """
+    return {program: package for package in packages() for program in package.programs}
+
+
+def packages(group: str = "") -> tuple[Package, ...]:
+    """Return the pinned packages for this machine: the single programs, or a group that is installed together.
+
+    Raises:
+        RuntimeError: ``AGENTSCALER_PREBUILT`` has an invalid value.
+    """
     wanted = os.environ.get(SWITCH) or "yes"
     if wanted not in {"yes", "no", "only"}:
         raise RuntimeError(f"{SWITCH}={wanted} is not valid. Use yes, no or only.")
     here = PLATFORMS.get((platform.system(), platform.machine()))
-    packages = _pinned(here) if here and wanted != "no" else ()
-    return {program: package for package in packages for program in package.programs}
+    return _pinned(here, group) if here and wanted != "no" else ()
 
 
 def is_required() -> bool:
@@ -67,9 +75,10 @@ def is_required() -> bool:
 
 
 @cache
-def _pinned(conda_platform: str) -> tuple[Package, ...]:
+def _pinned(conda_platform: str, group: str) -> tuple[Package, ...]:
     pins = tomllib.loads(PINS.read_text())
-    return tuple(Package(pins["channel"], conda_platform, **entry) for entry in pins.get(conda_platform, ()))
+    entries = (pins[group] if group else pins).get(conda_platform, ())
+    return tuple(Package(pins["channel"], conda_platform, **entry) for entry in entries)
 
 
 def install(package: Package, directory: Path) -> None:

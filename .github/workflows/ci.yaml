@@ -31,10 +31,6 @@ jobs:
           path: ~/.cache/agentscaler
           key: tools-${{ runner.arch }}-${{ hashFiles('harness/tools/**') }}
       # .ci/run installs missing packages only as root. The runner already has Docker and Rust.
-      - name: Install the C# compiler
-        run: |
-          sudo apt-get update -qq
-          sudo apt-get install -y -qq --no-install-recommends mono-mcs mono-runtime libmono-posix4.0-cil
       - run: .ci/run
       - name: Keep the logs of failed scenarios
         if: failure()

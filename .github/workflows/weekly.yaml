@@ -24,7 +24,6 @@ jobs:
             python: "3.15"
           # To repeat a failure, run the same command with the same SEED.
           - target: test FULL=1 SEED=${{ github.run_number }}000
-            packages: mono-mcs mono-runtime libmono-posix4.0-cil
           - target: test-protocols # The runner already has Chromium.
           - target: test-released # Unlike .ci/run, it fails without the Git history.
           - target: test-queues
@@ -33,7 +32,6 @@ jobs:
           - target: test-servers
             packages: victoria-metrics rabbitmq-server
           - target: e2e-frameworks
-            packages: mono-mcs mono-runtime libmono-posix4.0-cil
           - target: e2e-upgrade
           - target: e2e-capacity
           - target: e2e-leak

@@ -1,3 +1,4 @@
+#nullable enable
 using System;
 using System.Collections;
 using System.Collections.Generic;
@@ -10,29 +11,29 @@ namespace Agentscaler
     public sealed class AppSettings
     {
         private static readonly string[] Forms = { "c", @"hh\:mm" };
-        private readonly Dictionary<string, string> values = new Dictionary<string, string>(StringComparer.OrdinalIgnoreCase);
+        private readonly Dictionary<string, string?> values = new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase);
 
         /// <summary>Reads a file's text.</summary>
         /// <exception cref="FormatException">It is not a JSON object, or two keys differ only in case.</exception>
         public static AppSettings Parse(string text)
         {
             var read = new AppSettings();
-            var root = Json.Parse(text) as Dictionary<string, object>;
+            var root = Json.Parse(text) as Dictionary<string, object?>;
             foreach (var member in root ?? throw new FormatException("the settings file must contain one JSON object"))
                 read.Add(member.Key, member.Value);
             return read;
         }
 
         /// <summary>Overrides values with variables such as Performance__MaxConcurrentAgents. Null uses the process's environment.</summary>
-        public AppSettings AddEnvironment(IDictionary variables = null)
+        public AppSettings AddEnvironment(IDictionary? variables = null)
         {
             foreach (DictionaryEntry each in variables ?? Environment.GetEnvironmentVariables())
-                values[((string)each.Key).Replace("__", ":")] = (string)each.Value;
+                values[((string)each.Key).Replace("__", ":")] = (string?)each.Value;
             return this;
         }
 
         /// <summary>The value at a path, or null if it is absent.</summary>
-        public string Text(string path) => values.TryGetValue(path, out var value) ? value : null;
+        public string? Text(string path) => values.TryGetValue(path, out var value) ? value : null;
 
         /// <summary>An integer of at least the given minimum, or null if it is absent.</summary>
         /// <exception cref="FormatException">The value is not such an integer.</exception>
@@ -44,18 +45,18 @@ namespace Agentscaler
         /// <summary>A TimeSpan such as 00:15:00, or null if it is absent.</summary>
         /// <exception cref="FormatException">The value is invalid or negative. .NET would read a bare number or 25:00:00 as days.</exception>
         public TimeSpan? Span(string path) =>
-            Text(path) == null ? (TimeSpan?)null
-            : Text(path).Contains(":") && TimeSpan.TryParseExact(Text(path), Forms, CultureInfo.InvariantCulture, out var span)
+            !(Text(path) is string text) ? (TimeSpan?)null
+            : text.Contains(":") && TimeSpan.TryParseExact(text, Forms, CultureInfo.InvariantCulture, out var span)
             && span >= TimeSpan.Zero ? span
-            : throw new FormatException($"{path} must be a TimeSpan such as 00:15:00, not \"{Text(path)}\"");
+            : throw new FormatException($"{path} must be a TimeSpan such as 00:15:00, not \"{text}\"");
 
-        private void Add(string path, object value)
+        private void Add(string path, object? value)
         {
             var index = 0;
-            if (value is Dictionary<string, object> members)
+            if (value is Dictionary<string, object?> members)
                 foreach (var member in members)
                     Add(path + ":" + member.Key, member.Value);
-            else if (value is List<object> items)
+            else if (value is List<object?> items)
                 foreach (var item in items)
                     Add(path + ":" + index++.ToString(CultureInfo.InvariantCulture), item);
             else

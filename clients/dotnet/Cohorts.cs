@@ -1,3 +1,4 @@
+#nullable enable
 using System;
 using System.Collections.Generic;
 using System.Diagnostics;
@@ -20,6 +21,7 @@ namespace Agentscaler
         private double horizon;
         private int running;
 
+        /// <summary>Creates a recorder without runs.</summary>
         /// <param name="horizonSeconds">Returns the watcher's HorizonSeconds.</param>
         public Cohorts(Func<long> horizonSeconds) : this(horizonSeconds, () => (double)Stopwatch.GetTimestamp() / Stopwatch.Frequency) { }
 
@@ -37,11 +39,11 @@ namespace Agentscaler
             lock (pending)
             {
                 var now = Advance();
-                if (pending.Count == 0 || now >= pending.Last.Value.ClosesAt)
+                if (pending.Last == null || now >= pending.Last.Value.ClosesAt)
                     pending.AddLast(new Batch { ClosesAt = now + horizon / BatchesPerHorizon });
                 var found = Array.BinarySearch(Levels, 0, Levels.Length - 1, ++running);
                 var level = found < 0 ? ~found : found;
-                var batch = pending.Last.Value;
+                var batch = pending.Last!.Value;
                 batch.Runs[level]++; // with the speed 1, whose logarithm is 0, unless it succeeds in time
                 return new Run(succeeded => Finish(batch, level, now, succeeded));
             }
@@ -85,7 +87,7 @@ namespace Agentscaler
         private double Advance()
         {
             var now = clock();
-            for (; pending.Count > 0 && pending.First.Value.ClosesAt + horizon <= now; pending.RemoveFirst())
+            for (; pending.First != null && pending.First.Value.ClosesAt + horizon <= now; pending.RemoveFirst())
             {
                 for (var level = 0; level < Levels.Length; level++)
                 {
@@ -104,7 +106,7 @@ namespace Agentscaler
         /// <summary>A run in flight. If it is disposed of without Succeed, it counts as failed or abandoned.</summary>
         public sealed class Run : IDisposable
         {
-            private Action<bool> finish;
+            private Action<bool>? finish;
 
             internal Run(Action<bool> finish) => this.finish = finish;
 

@@ -1,3 +1,4 @@
+#nullable enable
 using System;
 using System.Collections.Generic;
 using System.Globalization;
@@ -17,7 +18,7 @@ namespace Agentscaler
         /// <summary>Parses objects as dictionaries, arrays as lists, and other values as string, double, bool or null.
         /// If a key is repeated, its last value applies.</summary>
         /// <exception cref="FormatException">It is not JSON.</exception>
-        public static object Parse(string text)
+        public static object? Parse(string text)
         {
             var tokens = new Queue<string>();
             for (var at = text.Length - text.TrimStart(' ', '\t', '\r', '\n').Length; at < text.Length;)
@@ -30,13 +31,13 @@ namespace Agentscaler
             return tokens.Count == 0 ? value : throw Unexpected(tokens.Peek());
         }
 
-        private static object Value(Queue<string> tokens, int depth)
+        private static object? Value(Queue<string> tokens, int depth)
         {
             var token = depth <= DepthMax ? Next(tokens) : throw new FormatException("too deep");
             switch (token[0])
             {
                 case '{':
-                    var members = new Dictionary<string, object>(StringComparer.Ordinal);
+                    var members = new Dictionary<string, object?>(StringComparer.Ordinal);
                     Each(tokens, "}", () =>
                     {
                         var key = Next(tokens);
@@ -46,7 +47,7 @@ namespace Agentscaler
                     });
                     return members;
                 case '[':
-                    var items = new List<object>();
+                    var items = new List<object?>();
                     Each(tokens, "]", () => items.Add(Value(tokens, depth + 1)));
                     return items;
                 case '"': return Unescaped(token);

@@ -1,3 +1,4 @@
+#nullable enable
 using System;
 using System.Collections.Generic;
 using System.Linq;
@@ -105,11 +106,11 @@ namespace Agentscaler
             return new Tuning(Whole("generation", generation, 1, GenerationMax), new Settings(values), unknown.ToArray());
         }
 
-        private static Dictionary<string, object> Members(string name, object value) =>
-            value as Dictionary<string, object> ?? throw new FormatException(name + " must be an object");
+        private static Dictionary<string, object?> Members(string name, object? value) =>
+            value as Dictionary<string, object?> ?? throw new FormatException(name + " must be an object");
 
         // JSON has one number type, so 12.0 is 12. Strings, booleans and null are rejected.
-        private static long Whole(string path, object value, long minimum, long maximum) =>
+        private static long Whole(string path, object? value, long minimum, long maximum) =>
             value is double number && number == Math.Floor(number) && number >= minimum && number <= maximum
                 ? (long)number
                 : throw new FormatException(FormattableString.Invariant($"{path} must be a whole number from {minimum} to {maximum}"));

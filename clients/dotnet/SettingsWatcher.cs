@@ -1,3 +1,4 @@
+#nullable enable
 using System;
 using System.IO;
 using System.Linq;
@@ -16,20 +17,21 @@ namespace Agentscaler
         private static readonly TimeSpan PollInterval = TimeSpan.FromSeconds(0.25);
         private static readonly Encoding StrictUtf8 = new UTF8Encoding(false, true);
         private readonly string directory;
-        private readonly string[] names;
+        private readonly string?[] names;
         private readonly Settings defaults;
         private readonly Func<Settings, AppSettings, T> bind;
         private readonly Action<T> apply;
-        private string[] seen = { null, null };
+        private string?[] seen = { null, null };
         private long generation, errors, horizonSeconds;
 
+        /// <summary>Creates a watcher. It reads no file until Poll or Run is called.</summary>
         /// <param name="directory">The settings directory. Null means AGENTSCALER_SETTINGS_DIR, or else /etc/agentscaler.</param>
         /// <param name="defaults">The agent's default settings.</param>
         /// <param name="native">Name of the framework's own file, or null if there is none.</param>
         /// <param name="bind">Builds the agent's settings from both files. It throws FormatException for an invalid value.</param>
         /// <param name="apply">Returns after the settings have been applied.</param>
         public SettingsWatcher(
-            string directory, Settings defaults, string native, Func<Settings, AppSettings, T> bind, Action<T> apply)
+            string? directory, Settings defaults, string? native, Func<Settings, AppSettings, T> bind, Action<T> apply)
         {
             this.directory = directory ?? Environment.GetEnvironmentVariable("AGENTSCALER_SETTINGS_DIR") ?? "/etc/agentscaler";
             this.defaults = defaults;
@@ -76,7 +78,7 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
             T settings;
             try
             {
-                tuning = contents[0] == null ? new Tuning(0, defaults) : Tuning.Parse(contents[0], defaults);
+                tuning = contents[0] is string text ? Tuning.Parse(text, defaults) : new Tuning(0, defaults);
                 settings = bind(tuning.Settings, AppSettings.Parse(contents[1] ?? "{}"));
             }
             catch (Exception error) when (error is FormatException || error is ArgumentException)
@@ -92,9 +94,9 @@ agent_tuning_errors_total {Interlocked.Read(ref errors)}
             Log($"Applied settings generation {generation}.{unknown}");
         }
 
-        private string[] Read() => names.Select((name, at) => name == null ? null : Read(name, seen[at])).ToArray();
+        private string?[] Read() => names.Select((name, at) => name == null ? null : Read(name, seen[at])).ToArray();
 
-        private string Read(string name, string last)
+        private string? Read(string name, string? last)
         {
             try
             {

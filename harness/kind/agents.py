@@ -53,4 +53,4 @@ def _context(name: str, home: Path) -> Path:
     program = "redis-exporter" if name == "redis" else f"{name}-agent"
     if program in tools.FAMILY_OF:
         return tools.ensure(program)[program].parent
-    return dotnet.ensure(program, home).parent if name == "csharp" else home
+    return dotnet.ensure_with_runtime(home) if name == "csharp" else home

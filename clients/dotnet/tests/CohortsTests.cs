@@ -14,8 +14,8 @@ namespace Agentscaler.Tests
 
         public void TheSharedCasesPassInACultureWithADecimalComma()
         {
-            var file = (Members)Json.Parse(File.ReadAllText("../testdata/cohorts.json"));
-            CultureInfo.CurrentCulture = new CultureInfo("de-DE");
+            var file = (Members)Json.Parse(File.ReadAllText("../testdata/cohorts.json"))!;
+            CultureInfo.CurrentCulture = Tests.DecimalComma;
             try
             {
                 foreach (var each in (Members)file["cases"])
@@ -39,7 +39,7 @@ namespace Agentscaler.Tests
             cohorts.Start();
             cohorts.Start();
             now = 100;
-            Expect("two ends", cohorts, (Members)Json.Parse("{\"1\": [6, 1], \"2\": [1]}"));
+            Expect("two ends", cohorts, (Members)Json.Parse("{\"1\": [6, 1], \"2\": [1]}")!);
         }
 
         public void MemoryIsBoundedWithoutScrapes()

@@ -28,7 +28,7 @@ namespace Agentscaler.Tests
                     Tests.Equal(value, Read(key.Path, value.ToString()).Settings.Values[Array.IndexOf(Tuning.Keys, key)], key.Path);
                 foreach (var value in new object[]
                     { key.Minimum - 1, key.Maximum + 1, "1.5", "\"12\"", "true", "null", "[1]", "{}", "1e400", "01", "+1", "NaN" })
-                    Tests.Rejected($"{key.Path} {value}", () => Read(key.Path, value.ToString()));
+                    Tests.Rejected($"{key.Path} {value}", () => Read(key.Path, $"{value}"));
             }
             foreach (var value in new[] { "0", "-1", "9007199254740992", "1.5", "null" })
                 Tests.Rejected("generation " + value, () => Tuning.Parse("{\"generation\": " + value + "}", Defaults));
@@ -41,7 +41,7 @@ namespace Agentscaler.Tests
             {
                 var name = char.ToUpperInvariant(names[at][0]) + names[at].Substring(1);
                 var property = typeof(Settings).GetProperty(Tuning.Keys[at].Path.StartsWith("cache.") ? "Cache" + name : name);
-                Tests.Equal<object>(Defaults.Values[at], property.GetValue(Defaults), name);
+                Tests.Equal<object?>(Defaults.Values[at], property?.GetValue(Defaults), name);
             }
         }
 
@@ -89,13 +89,13 @@ namespace Agentscaler.Tests
         public void AppSettingsAreReadAsDotnetReadsThem()
         {
             var read = AppSettings.Parse("{\"Performance\": {\"MaxConcurrentAgents\": 100, \"TimeoutSeconds\": \"30\"}, \"Span\": \"1.02:03:04\"}");
-            Tests.Equal(100, read.Count("performance:maxconcurrentagents", 1).Value);
-            Tests.Equal(30, read.Count("Performance:TimeoutSeconds", 1).Value);
-            Tests.Equal(new TimeSpan(1, 2, 3, 4), read.Span("Span").Value);
+            Tests.Equal(100, read.Count("performance:maxconcurrentagents", 1));
+            Tests.Equal(30, read.Count("Performance:TimeoutSeconds", 1));
+            Tests.Equal(new TimeSpan(1, 2, 3, 4), read.Span("Span"));
             Tests.Equal(null, read.Count("Performance:Other", 1));
-            Tests.Equal(new TimeSpan(0, 15, 0), AppSettings.Parse("{\"a\": \"00:15\"}").Span("a").Value);
+            Tests.Equal(new TimeSpan(0, 15, 0), AppSettings.Parse("{\"a\": \"00:15\"}").Span("a"));
             read.AddEnvironment(new Hashtable { { "PERFORMANCE__MaxConcurrentAgents", "7" }, { "HOME", "/" } });
-            Tests.Equal(7, read.Count("Performance:MaxConcurrentAgents", 1).Value);
+            Tests.Equal(7, read.Count("Performance:MaxConcurrentAgents", 1));
         }
 
         public void ValuesOfTheWrongTypeAreRejected()
@@ -110,7 +110,7 @@ namespace Agentscaler.Tests
 
         public void NumbersAreReadTheSameInEveryCulture()
         {
-            CultureInfo.CurrentCulture = new CultureInfo("de-DE");
+            CultureInfo.CurrentCulture = Tests.DecimalComma;
             try
             {
                 Tests.Equal(12L, Read("workers.maxConcurrent", "12.0").Settings.MaxConcurrent);

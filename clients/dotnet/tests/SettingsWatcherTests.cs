@@ -1,8 +1,8 @@
 using System;
 using System.Collections.Generic;
 using System.IO;
+using System.Runtime.InteropServices;
 using System.Threading;
-using Mono.Unix.Native;
 
 namespace Agentscaler.Tests
 {
@@ -22,7 +22,7 @@ namespace Agentscaler.Tests
                 settings =>
                 {
                     lock (applied)
-                        applied.Add(settings + (watcher.Metrics().Contains($"generation {version}\n") ? " reported too early" : ""));
+                        applied.Add(settings + (watcher!.Metrics().Contains($"generation {version}\n") ? " reported too early" : ""));
                 })
             { Log = _ => { } };
         }
@@ -108,7 +108,7 @@ namespace Agentscaler.Tests
         }
 
         // Writes a ConfigMap volume as the kubelet does: it creates a directory and points ..data to it.
-        private void Swap(string tuning, string own)
+        private void Swap(string tuning, string? own)
         {
             var name = $"..version_{++version}";
             Directory.CreateDirectory(Path.Combine(directory, name));
@@ -116,16 +116,22 @@ namespace Agentscaler.Tests
             {
                 if (file.Item2 != null)
                     File.WriteAllText(Path.Combine(directory, name, file.Item1), file.Item2);
-                Syscall.symlink(Path.Combine("..data", file.Item1), Path.Combine(directory, file.Item1));
+                var link = new FileInfo(Path.Combine(directory, file.Item1));
+                if (link.LinkTarget == null)
+                    link.CreateAsSymbolicLink(Path.Combine("..data", file.Item1));
             }
-            Tests.Equal(0, Syscall.symlink(name, Path.Combine(directory, "..data_tmp")));
-            Tests.Equal(0, Syscall.rename(Path.Combine(directory, "..data_tmp"), Path.Combine(directory, "..data")));
+            Directory.CreateSymbolicLink(Path.Combine(directory, "..data_tmp"), name);
+            Tests.Equal(0, Rename(Path.Combine(directory, "..data_tmp"), Path.Combine(directory, "..data")));
             if (version > 1)
                 Directory.Delete(Path.Combine(directory, $"..version_{version - 1}"), true);
         }
 
+        // Directory.Move refuses to replace an existing link, and File.Move refuses a link to a directory.
+        [DllImport("libc", EntryPoint = "rename")]
+        private static extern int Rename(string from, string to);
+
         // Polls once and checks the applied settings (null for none), the reported generation and the error count.
-        private void Expect(string settings, int generation, int errors, bool mayBeZero = false)
+        private void Expect(string? settings, int generation, int errors, bool mayBeZero = false)
         {
             applied.Clear();
             version = mayBeZero ? -1 : Math.Max(version, generation);

@@ -1,4 +1,5 @@
 using System;
+using System.Globalization;
 using System.Linq;
 using System.Reflection;
 
@@ -8,6 +9,12 @@ namespace Agentscaler.Tests
     /// the library's directory.</summary>
     internal static class Tests
     {
+        /// <summary>A culture that writes numbers as German does. It needs no ICU library.</summary>
+        public static readonly CultureInfo DecimalComma = new CultureInfo("")
+        {
+            NumberFormat = { NumberDecimalSeparator = ",", NumberGroupSeparator = "." },
+        };
+
         public static int Main()
         {
             var failed = 0;

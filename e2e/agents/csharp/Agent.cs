@@ -1,55 +1,36 @@
-// An agent in C#: it calls a model and returns the model's response.
-using System;
-using System.Net;
-using System.Text;
-using System.Threading.Tasks;
-using Mono.Unix;
-using Mono.Unix.Native;
+// An agent on ASP.NET Core: it calls a model and returns the model's response.
+// With LEAK_BYTES_PER_RUN, it never frees that much memory of each run.
+using System.Collections.Concurrent;
 
-static class Agent
+// A run needs this much memory at once. So at the heap limit, runs fail while /health still responds.
+const int DocumentBytes = 4 << 20;
+
+var builder = WebApplication.CreateBuilder(args);
+builder.Configuration.AddJsonFile("/etc/agentscaler/appsettings.json", optional: true);
+builder.Logging.SetMinimumLevel(LogLevel.Warning);
+var settings = builder.Configuration;
+var app = builder.Build();
+
+var model = new HttpClient { BaseAddress = new Uri(settings["OPENAI_BASE_URL"] + "/") };
+model.DefaultRequestHeaders.Authorization = new("Bearer", settings["OPENAI_API_KEY"]);
+var leakBytes = settings.GetValue<int>("LEAK_BYTES_PER_RUN");
+var leaked = new ConcurrentQueue<byte[]>();
+
+app.MapGet("/health", () => new { connectionPoolSize = settings.GetValue<int?>("Performance:ConnectionPoolSize") });
+app.MapPost("/run", async (CancellationToken aborted) =>
 {
-    const string Request =
-        "{\"model\": \"gpt-4o\", \"messages\": [{\"role\": \"user\", \"content\": \"What is the weather in Lisbon?\"}]}";
+    if (leakBytes > 0)
+        Leak();
+    var call = new { model = "gpt-4o", messages = new[] { new { role = "user", content = "What is the weather in Lisbon?" } } };
+    using var response = await model.PostAsJsonAsync("chat/completions", call, aborted);
+    var text = await response.Content.ReadAsStringAsync(aborted);
+    return Results.Text(text, statusCode: response.IsSuccessStatusCode ? 200 : 502);
+});
+app.Run();
 
-    static async Task<string> Ask()
-    {
-        using (var client = new WebClient())
-        {
-            client.Headers["Authorization"] = "Bearer " + Environment.GetEnvironmentVariable("OPENAI_API_KEY");
-            client.Headers["Content-Type"] = "application/json";
-            var address = Environment.GetEnvironmentVariable("OPENAI_BASE_URL") + "/chat/completions";
-            return await client.UploadStringTaskAsync(address, Request);
-        }
-    }
-
-    static async void Answer(HttpListenerContext context)
-    {
-        var text = "ok";
-        try
-        {
-            if (context.Request.HttpMethod == "POST") text = await Ask();
-        }
-        catch (WebException error)
-        {
-            context.Response.StatusCode = 502;
-            text = error.Message;
-        }
-        context.Response.Close(Encoding.UTF8.GetBytes(text), false);
-    }
-
-    static async void Serve()
-    {
-        var listener = new HttpListener();
-        listener.Prefixes.Add("http://*:8080/");
-        listener.Start();
-        while (true) Answer(await listener.GetContextAsync());
-    }
-
-    static void Main()
-    {
-        ServicePointManager.DefaultConnectionLimit = 100; // else two calls at a time
-        Serve();
-        new UnixSignal(Signum.SIGTERM).WaitOne();
-        Syscall._exit(0); // Mono's own way out waits for its thread pool, at times for ever
-    }
+void Leak()
+{
+    var document = new byte[DocumentBytes];
+    Array.Fill(document, (byte)1); // memory that was never written does not count toward the container's limit
+    leaked.Enqueue(document[..leakBytes]);
 }

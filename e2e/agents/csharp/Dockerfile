@@ -1,10 +1,10 @@
-# Debian's Mono and the agent. The build context is the output directory of `mcs -r:Mono.Posix Agent.cs`.
+# ASP.NET Core and the agent. The build context is the result of `harness.dotnet.ensure_with_runtime`.
 FROM debian:bookworm-slim
-RUN apt-get update -qq && \
-    DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-      mono-runtime libmono-posix4.0-cil libmono-system-core4.0-cil && \
-    rm -rf /var/lib/apt/lists/* /var/cache/apt/*
-COPY *.exe /agent.exe
+COPY dotnet /opt/dotnet
+COPY app /app
+# The diagnostics socket would need a writable /tmp.
+ENV ASPNETCORE_HTTP_PORTS=8080 DOTNET_EnableDiagnostics=0
+WORKDIR /app
 USER 65532:65532
 EXPOSE 8080
-CMD ["mono", "/agent.exe"]
+CMD ["/opt/dotnet/dotnet", "Agent.dll"]
