@@ -36,3 +36,15 @@ def aging(
     spec = {"tuning": {"replicas": {"min": pods, "max": 20}}, **spec}
     service = Service(Agent(memory=held), spec, rate=rate, pods=pods, seed=seed, step=step, memory_lag=15.0)
     return service
+
+
+def run_with_ceiling(service: Service, fails_after: float, seconds: float) -> list[float]:
+    """Run a service whose pods fail every run from an age on. Return the failing share of its pods in each minute."""
+    until, shares = service.now + seconds, []
+    while service.now < until:
+        serving = [pod for pod in service.pods if pod.ready <= service.now and not pod.terminating]
+        broken = [pod for pod in serving if service.now - max(pod.created, 0.0) > fails_after]
+        service.agent.error_ratio = len(broken) / len(serving)
+        shares.append(service.agent.error_ratio)
+        service.run(60)
+    return shares

@@ -67,6 +67,8 @@ class Leak:
     """The pod that stays beside its successor, to show whether the growth ends."""
     kept_until: float = 0.0
     """When that pod has to go at the known pace. This holds without metrics too."""
+    ceiling_bytes: float = 0.0
+    """The memory at which a pod stopped growing and runs failed, for example its heap limit; 0 if none has."""
 
 
 @dataclass(frozen=True)

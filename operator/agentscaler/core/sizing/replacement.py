@@ -14,7 +14,13 @@ from math import ceil
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.memory.leak import lookback_seconds, needs_witness, rounds_left, seconds_to_keep
+from agentscaler.core.estimators.memory.leak import (
+    is_near_ceiling,
+    lookback_seconds,
+    needs_witness,
+    rounds_left,
+    seconds_to_keep,
+)
 from agentscaler.core.estimators.startup import late_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.leak import Leak, PodMemory, Replacement
@@ -107,8 +113,8 @@ def _begin(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak, 
     pods, wanted = ctx.target.pod_memory, proposal.settings.replicas
     if pods is None or not _is_known(ctx) or late_pod(ctx) or not 0 < wanted < ctx.policy.replicas.max:
         return leak, None
-    least = MIN_OWN_GROWTH * leak.bytes_per_second * lookback_seconds(leak)
-    growing = [(held, pod.name) for pod in pods if pod.name != leak.kept_pod and (held := _grown_bytes(pod, least))]
+    others = (pod for pod in pods if pod.name != leak.kept_pod)
+    growing = [(held, pod.name) for pod in others if (held := _leaking_bytes(ctx, leak, pod))]
     line = sorted((rounds_left(ctx, leak, held), name, held) for held, name in growing)
     due = [ceil(place / ceil(max(rounds, 1))) for place, (rounds, _, _) in enumerate(line, 1) if rounds <= place]
     if not due:
@@ -236,8 +242,10 @@ def _is_known(ctx: DecisionContext) -> bool:
     return ctx.knowledge is Knowledge.KNOWN and not (ctx.target.remembered or ctx.target.rolling_out)
 
 
-def _grown_bytes(pod: PodMemory, least: float) -> float | None:
-    """Return the memory of a serving pod if it has grown by at least this much, else None."""
-    if not pod.ready or pod.terminating or pod.held_bytes is None or pod.earlier_bytes is None:
+def _leaking_bytes(ctx: DecisionContext, leak: Leak, pod: PodMemory) -> float | None:
+    """Return the memory of a serving pod if it has grown as the leak predicts or can grow no more, else None."""
+    if not pod.ready or pod.terminating or pod.held_bytes is None:
         return None
-    return pod.held_bytes if pod.held_bytes - pod.earlier_bytes >= least else None
+    least = MIN_OWN_GROWTH * leak.bytes_per_second * lookback_seconds(leak)
+    has_grown = pod.earlier_bytes is not None and pod.held_bytes - pod.earlier_bytes >= least
+    return pod.held_bytes if has_grown or is_near_ceiling(ctx, leak, pod.held_bytes) else None

@@ -8,6 +8,8 @@ larger one hides. Growth that is not a leak fails one of the checks:
 - a cache that warms up slows down, and the size of a cache that the agent reports is subtracted;
 - garbage collection makes memory fall again;
 - memory that follows the load rises at most in proportion to the runs.
+
+Memory that stops growing disproves a leak, unless runs then fail: see `ceiling`.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from itertools import pairwise
 from math import ceil, inf
 
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
+from agentscaler.core.estimators.memory import ceiling
 from agentscaler.core.estimators.memory.fit import fit, min_cache_bytes
 from agentscaler.core.estimators.memory.footprint import GROWN_FACTOR, cache_bytes, moved_bytes_per_run
 from agentscaler.core.model.context import DecisionContext
@@ -109,7 +112,7 @@ def learn_leak(ctx: DecisionContext) -> Leak | None:
     hidden = None if leak else _hidden(ctx, room)
     if hidden is None and (window is None or window.at != ctx.now or room <= 0):  # Evidence comes in whole windows.
         return _with_urgency(ctx, leak) if leak is not None and leak.image == ctx.target.image else None
-    leak = hidden or _measured(ctx, room) or leak
+    leak = _with_ceiling(ctx, hidden or _measured(ctx, room) or leak, room)
     if leak is None or _is_disproved(ctx, leak, room):
         return None
     steps = ctx.state.climb.steps
@@ -131,7 +134,7 @@ def rounds_left(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> float:
     """Return how many replacements in a row can end before a pod with this floor, including its cache, must be gone."""
     room = _room_bytes(ctx)
     share = min(ctx.policy.objectives.memory_ratio or REPLACE_SHARE, REPLACE_SHARE)
-    most = min(share * room, PEAK_SHARE * room - leak.swing_bytes)
+    most = min(share * room, PEAK_SHARE * room - leak.swing_bytes, ceiling.most_bytes(leak))
     growth = leak.bytes_per_second * _round_seconds(ctx)
     return (most - pod_bytes + (cache_bytes(ctx) or 0.0)) / growth if room > 0 and growth > 0 else inf
 
@@ -143,6 +146,7 @@ def seconds_to_keep(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> float
     runs = _least_workers(ctx) if ctx.policy.workers.mode is Mode.AUTO else ctx.live.workers or workers
     room = _room_bytes(ctx)
     most = min(WITNESS_SHARE * room - leak.swing_bytes, (1.0 - STEP_SHARE) * room - runs * _run_bytes(ctx))
+    most = min(most, ceiling.most_bytes(leak))
     return (most - pod_bytes + (cache_bytes(ctx) or 0.0)) / leak.bytes_per_second - _round_seconds(ctx)
 
 
@@ -151,7 +155,13 @@ def needs_witness(ctx: DecisionContext, leak: Leak) -> bool:
     room = _room_bytes(ctx)
     is_slow = 2 * leak.bytes_per_second * _round_seconds(ctx) <= (1 - WITNESS_SHARE) * room
     is_even = leak.swing_bytes <= (1 - PEAK_SHARE) * room
-    return is_slow and is_even and not leak.is_proven and not ctx.state.usage.killed_bytes
+    has_done_harm = leak.ceiling_bytes or ctx.state.usage.killed_bytes
+    return is_slow and is_even and not leak.is_proven and not has_done_harm
+
+
+def is_near_ceiling(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> bool:
+    """Return whether a pod with this floor, including its cache, has to go even if it no longer grows."""
+    return pod_bytes - (cache_bytes(ctx) or 0.0) >= ceiling.most_bytes(leak)
 
 
 def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
@@ -246,7 +256,7 @@ def _hidden(ctx: DecisionContext, room: float) -> Leak | None:
     pods, step, climbing = ctx.state.climb.pods or (), STEP_SHARE * room, {}
     for pod in pods:
         leak = _steady(ctx, pod.steps, room) if _is_suspect(ctx, pod.steps, room) else None
-        if leak and ctx.now - pod.steps[-1].at <= 2 * (step / leak.bytes_per_second + ctx.policy.window_seconds):
+        if leak and not _has_stopped(ctx, leak, pod.steps[-1], room):
             climbing[pod.name] = leak
     level = max((pod.window.peak_bytes for pod in pods if pod.name not in climbing), default=0.0)
     if level < SUSPECT_SHARE * room:
@@ -288,6 +298,43 @@ def _resumed(ctx: DecisionContext, steps: tuple[Floor, ...]) -> Leak | None:
         return None
     seconds = min(max(steps[-1].at - steps[-2].at, MIN_WINDOWS * ctx.policy.window_seconds), MAX_PAUSE_SECONDS)
     return Leak((steps[-1].held_bytes - steps[-2].held_bytes) / seconds, seconds, ctx.now, ctx.target.image)
+
+
+def _with_ceiling(ctx: DecisionContext, leak: Leak | None, room: float) -> Leak | None:
+    """Confirm a suspected leak, or bring back a disproved one, if the largest pod has stopped growing and runs fail."""
+    steps = ctx.state.climb.steps
+    if not steps or ctx.target.rolling_out:
+        return leak
+    level, step = steps[-1].held_bytes, STEP_SHARE * room
+    if leak is not None and 0 < leak.ceiling_bytes < level - 2 * step:
+        leak = replace(leak, ceiling_bytes=0.0)  # The pod has grown beyond it, so the failures had another cause.
+    if level < SUSPECT_SHARE * room or not ceiling.fails_like_a_broken_pod(ctx):
+        return leak
+    suspected = leak or _before_plateau(ctx, steps, room)
+    if suspected is None or not _has_stopped(ctx, suspected, steps[-1], room):
+        return leak
+    return replace(suspected, ceiling_bytes=max(level, suspected.ceiling_bytes), seen_at=ctx.now)
+
+
+def _before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], room: float) -> Leak | None:
+    """Return the leak that a plateau has disproved, if the largest pod is at that plateau.
+
+    Runs can begin to fail long after the growth has ended, because a runtime first reuses the memory of its garbage.
+    """
+    last, rise = steps[-1], RISE_SHARE * room
+    if not 0 < ceiling.NEAR_SHARE * ctx.state.usage.plateau_bytes <= last.held_bytes:
+        return None
+    first = next((each for each in reversed(steps) if each.held_bytes <= last.held_bytes - rise), None)
+    # A restarted operator has not seen the climb. The next pod that leaks shows the real pace.
+    seconds = last.at - first.at if first is not None else MIN_WINDOWS * ctx.policy.window_seconds
+    return Leak(rise / seconds, seconds, ctx.now, ctx.target.image)
+
+
+def _has_stopped(ctx: DecisionContext, leak: Leak, last: Floor, room: float) -> bool:
+    """Return whether the next step of a climb is overdue by far."""
+    if leak.bytes_per_second <= 0:
+        return False
+    return ctx.now - last.at > 2 * (STEP_SHARE * room / leak.bytes_per_second + ctx.policy.window_seconds)
 
 
 def _is_leak(steps: tuple[Floor, ...], room: float) -> bool:
