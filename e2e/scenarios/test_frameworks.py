@@ -60,7 +60,7 @@ def example(framework: str) -> list[dict[str, Any]]:
 
 def check_native_settings(cluster: KindCluster, namespace: str, aiecs: Gated) -> None:
     """Check that new pods have the thread count that the operator wrote. AIECS reads it only at startup."""
-    change(cluster, namespace, aiecs.name, {"framework": "aiecs", "delivery": {"mode": "Restart"}})
+    change(cluster, namespace, aiecs.name, {"delivery": {"mode": "Restart"}})
 
     def is_applied() -> bool:
         written = aiecs.seen.written[-1]

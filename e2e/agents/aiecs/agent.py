@@ -1,17 +1,34 @@
-"""An agent on AIECS, served by FastAPI."""
+"""An agent on AIECS, served by FastAPI. `/run` calls the model once, and `/lookup` also calls a blocking tool."""
 
+import json
+import time
 from uuid import uuid4
 
 from dotenv import load_dotenv
 
 load_dotenv("/etc/agentscaler/aiecs.env", override=True)  # before AIECS reads its settings
 
-from aiecs.domain.agent import AgentConfiguration, LLMAgent
+from aiecs.domain.agent import AgentConfiguration, HybridAgent, LLMAgent
 from aiecs.llm import OpenAIClient
+from aiecs.tools.base_tool import BaseTool
 from aiecs.tools.tool_executor import ExecutorConfig
-from fastapi import FastAPI
+from fastapi import FastAPI, HTTPException
+
+TOOL_SECONDS = 8
+"""With AIECS's timeout of 30 seconds, a thread serves three such calls in a row, and the fourth times out."""
+
+
+class Lookup(BaseTool):
+    """Looks up documents."""
+
+    def fetch(self, key: str) -> dict[str, str]:
+        """Fetch the document with this key."""
+        time.sleep(TOOL_SECONDS)
+        return {"text": f"The document {key}"}
+
 
 client = OpenAIClient()  # key and address come from the environment
+tool = Lookup()
 app = FastAPI()
 
 
@@ -21,6 +38,17 @@ async def run() -> dict[str, object]:
     await agent.initialize()
     result = await agent.execute_task({"description": "What is the weather in Lisbon?"}, {})
     return {"answer": result["output"]}
+
+
+@app.post("/lookup")
+async def lookup() -> dict[str, object]:
+    agent = HybridAgent(str(uuid4()), "librarian", client, {"lookup": tool}, AgentConfiguration(llm_model="gpt-4o"))
+    await agent.initialize()
+    result = await agent.execute_task({"description": "Fetch the document about Lisbon."}, {})
+    if not result["success"]:
+        raise HTTPException(502, result["output"])
+    steps = json.dumps(result["reasoning_steps"], default=str)
+    return {"found": "The document Lisbon" in steps, "timed_out": "timed out" in steps}
 
 
 @app.get("/health")
