@@ -103,6 +103,7 @@ nav:
       - reference/signals.md
       - reference/demand-templates.md
       - reference/agent-contract.md
+      - reference/framework-settings.md
       - reference/gate.md
       - reference/shared-queue.md
       - reference/egress-proxy.md

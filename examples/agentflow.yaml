@@ -1,10 +1,7 @@
 # An AgentFlow (now AgenticGoKit, Go) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and
 # circuit breaker. For what the agent must do, see docs/how-to/frameworks/agentflow.md. Add OPENAI_API_KEY to `env`.
 #
-# `framework`, `delivery` and the ConfigMap are needed only if your code loads the settings file. The operator applies
-# the tuned values to a copy of your file and writes it as agentflow.toml, next to tuning.json, into the ConfigMap
-# `planner-settings`. That ConfigMap is mounted at /etc/agentscaler, where the Go client (clients/go) reloads it on
-# change. The operator never modifies the ConfigMap below.
+# The operator adds the tuned settings to a copy of the file below. It never modifies this ConfigMap.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -21,8 +18,8 @@ data:
     base_url = "${OPENAI_BASE_URL}"
     api_key = "${OPENAI_API_KEY}"
 
-    [runner]
-    worker_pool_size = 50            # tuned
+    [tools]
+    enabled = true                   # offers the tools that your code registers
 ---
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
@@ -33,9 +30,8 @@ spec:
     providers: [openai]                    # egress proxy with a circuit breaker
     neverHold: []                          # list openai here if the agent has a fallback for its errors
     cache: {calls: All}                    # identical prompts get the same answer; remove it if they must not
-  framework: agentflow
+  framework: agentflow                     # writes /etc/agentscaler/agentflow.toml
   delivery:
-    mode: Hot
     baseConfigMap: {name: planner-base, key: settings.toml}
   template:
     spec:

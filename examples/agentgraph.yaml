@@ -1,5 +1,18 @@
 # An AgentGraph (Rust) agent behind the gate sidecar. The operator tunes its replicas, workers, cache and circuit
 # breaker. For what the agent must do, see docs/how-to/frameworks/agentgraph.md. Add OPENAI_API_KEY to `env`.
+#
+# The operator adds the tuned settings to a copy of the file below. It never modifies this ConfigMap.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: weaver-base
+data:
+  agentgraph.env: |
+    LLM_PROVIDER=openai
+    MEMORY_LIMIT_MB=512
+    CACHE_TTL_SECONDS=3600
+    MONITORING_ENABLED=false
+---
 apiVersion: agentscaler.dev/v1alpha1
 kind: AgentDeployment
 metadata:
@@ -9,6 +22,9 @@ spec:
     providers: [openai]                    # egress proxy with a circuit breaker
     neverHold: []                          # list openai here if the agent has a fallback for its errors
     cache: {}                              # answers repeated calls with temperature 0
+  framework: agentgraph                    # writes /etc/agentscaler/agentgraph.env
+  delivery:
+    baseConfigMap: {name: weaver-base}
   template:
     spec:
       terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish

@@ -9,6 +9,7 @@ spec:
     providers: [openai]                    # egress proxy with a circuit breaker
     neverHold: []                          # list openai here if the agent has a fallback for its errors
     cache: {calls: All}                    # identical prompts get the same answer; remove it if they must not
+  framework: aiagentsharp                  # writes /etc/agentscaler/appsettings.json
   template:
     spec:
       terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish
@@ -17,6 +18,7 @@ spec:
           image: registry.example/scout:1.0        # replace with your image
           env:
             - {name: OPENAI_BASE_URL, value: "https://api.openai.com/v1"}  # the operator points it at the proxy
+            - {name: DOTNET_GCHeapHardLimitPercent, value: "5F"}  # 95% of the limit, in hexadecimal; the default is 75%
           ports:
             - {name: http, containerPort: 8080}  # the port on which your server listens
           readinessProbe:

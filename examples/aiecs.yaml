@@ -9,6 +9,7 @@ spec:
     providers: [openai]                    # egress proxy with a circuit breaker
     neverHold: []                          # list openai here if the agent has a fallback for its errors
     cache: {}                              # answers repeated calls with temperature 0
+  framework: aiecs                         # writes /etc/agentscaler/aiecs.env
   template:
     spec:
       terminationGracePeriodSeconds: 300     # longer than your longest run, so that it can finish

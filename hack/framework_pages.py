@@ -1,4 +1,4 @@
-"""Generate the metrics, defaults and settings on each page of docs/how-to/frameworks from the framework's preset."""
+"""Generate the pages of docs/how-to/frameworks, and the reference of their settings files, from the presets."""
 
 from __future__ import annotations
 
@@ -47,8 +47,33 @@ def generate(preset: Preset) -> Iterator[str]:
         exception = ", except those of the cache if you use `gate.cache`" if has_cache else ""
         yield f"The preset changes these defaults{exception}:"
         yield markdown.table(("Field", "Default"), differing + _queue_defaults(preset))
-    if preset.adapter is not None:
-        yield from _settings(preset.adapter)
+        if _has_own_most_workers(preset):
+            yield "Behind the gate in delivery mode `Hot`, the maximum of the workers is that of `generic`."
+    if preset.adapter is None:
+        return
+    if _is_read_by_framework(preset.adapter):
+        yield "## Settings"
+        yield from _settings(preset.adapter, "index.md")
+    else:
+        reference = f"../../reference/framework-settings.md#{preset.name}"
+        yield markdown.wrap(f"The [reference]({reference}) lists the keys of `{preset.adapter.file}`.")
+
+
+def generate_reference() -> Iterator[str]:
+    """Yield the generated blocks of the page with the settings that only the user's code can apply."""
+    for preset in presets():
+        if preset.adapter is not None and not _is_read_by_framework(preset.adapter):
+            yield f"## {preset.name}"
+            yield from _settings(preset.adapter, "../how-to/frameworks/index.md")
+
+
+def _has_own_most_workers(preset: Preset) -> bool:
+    tuning = preset.defaults.tuning
+    return tuning is not None and tuning.workers is not None and tuning.workers.max is not None
+
+
+def _is_read_by_framework(adapter: Adapter) -> bool:
+    return any(each.enforced is Enforced.FRAMEWORK for each in adapter.settings)
 
 
 def _queue_defaults(preset: Preset) -> list[tuple[str, str]]:
@@ -62,22 +87,31 @@ def _queue_defaults(preset: Preset) -> list[tuple[str, str]]:
     return [(f"`{field}`", f"`{value}`") for field, value in values.items() if value]
 
 
-def _settings(adapter: Adapter) -> Iterator[str]:
+def _settings(adapter: Adapter, index: str) -> Iterator[str]:
     in_file = [each for each in adapter.settings if each.place is not Place.CODE]
-    yield "## Settings"
-    text = f"With this preset, the operator writes the [settings file](index.md#settings-files) `{adapter.file}`."
+    text = f"With this preset, the operator writes the [settings file]({index}#settings-files) `{adapter.file}`."
     if any(each.optional for each in in_file):
         text += " It writes a setting marked † only if your base file already has its section."
     if adapter.entry_bytes:
         text += f" Unless metrics report the mean size of a cache entry, it assumes {adapter.entry_bytes:,.0f} bytes."
     yield markdown.wrap(text)
-    for enforced, hot in dict.fromkeys((each.enforced, each.hot) for each in in_file):
-        delivery = "can change live" if hot else "need `delivery.mode: Restart`"
-        yield f"{_APPLIED_BY[enforced]} these settings, which {delivery}:"
-        yield _table(adapter, [each for each in in_file if (each.enforced, each.hot) == (enforced, hot)])
+    for enforced, delivery in dict.fromkeys((each.enforced, _delivery(each)) for each in in_file):
+        yield markdown.wrap(f"{_APPLIED_BY[enforced]} these settings, which {delivery}:")
+        yield _table(adapter, [each for each in in_file if (each.enforced, _delivery(each)) == (enforced, delivery)])
     if in_code := [each for each in adapter.settings if each.place is Place.CODE]:
         yield "These settings exist only in code. To tune them, set them from `tuning.json`:"
         yield _table(adapter, in_code)
+
+
+def _delivery(setting: Setting) -> str:
+    """Return when a setting is written, as the end of a sentence."""
+    if setting.hot:
+        return "can change live"
+    if setting.is_pool(behind_gate=False):
+        return "are sized for `workers.max`, or follow the workers with `delivery.mode: Restart`"
+    if setting.is_pool(behind_gate=True):
+        return "are sized for `workers.max` behind the gate, or follow the workers with `delivery.mode: Restart`"
+    return "need `delivery.mode: Restart`"
 
 
 def _table(adapter: Adapter, settings: list[Setting]) -> str:

@@ -48,6 +48,8 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     yield reference / "signals.md", markdown.with_generated(reference / "signals.md", signals_reference.generate())
     templates = reference / "demand-templates.md"
     yield templates, markdown.with_generated(templates, demand_reference.generate())
+    settings = reference / "framework-settings.md"
+    yield settings, markdown.with_generated(settings, framework_pages.generate_reference())
     for preset in framework_pages.presets():
         page = root / "docs" / "how-to" / "frameworks" / f"{preset.name}.md"
         yield page, markdown.with_generated(page, framework_pages.generate(preset))

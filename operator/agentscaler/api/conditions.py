@@ -48,7 +48,7 @@ class ConditionType(StrEnum):
     """True when runs stay queued at some pods while other pods are idle."""
     MEMORY_LEAK = "MemoryLeak"
     """True when the memory of the pods grows with their age and not with their load. The message gives the expected
-    time until a pod reaches its memory limit. Absent while no leak is known."""
+    time until a pod reaches its memory limit, or says that runs fail at a heap limit. Absent while no leak is known."""
     BYPASSED = "Bypassed"
     """True when clients connect to the agent directly instead of through the gate (the sidecar proxy). Present only
     with a gate."""
@@ -184,7 +184,8 @@ class Reason(StrEnum):
     the last valid file. Fix the error at the place that the message names."""
     RESTART_NEEDED = "RestartNeeded"
     """On `NativeSettings` (False). The framework reads some settings only at startup, so the operator does not write
-    them in delivery mode Hot. Set `spec.delivery.mode` to Restart, or set those values yourself."""
+    them in delivery mode Hot. Set `spec.delivery.mode` to Restart, or set those values yourself. Pools are written
+    in both modes, and settings of a cache or a circuit breaker are not listed if the gate has its own."""
     SHADOWED = "Shadowed"
     """On `NativeSettings` (Unknown). The pod template sets environment variables that may take precedence over the
     settings file. Remove the variables that the message lists from the agent container."""

@@ -93,7 +93,17 @@ class Setting:
     """Keys that identify a file for a strict loader. If the user's file has them all, the setting is optional."""
     ratio: float = 1.0
     """The factor between the native value and the value from which it is derived."""
+    serves_runs: bool = False
+    """Whether a setting that equals the workers is a pool, such as threads, and limits no runs."""
     note: str = ""
+
+    def is_pool(self, *, behind_gate: bool) -> bool:
+        """Return whether a value above the workers is harmless.
+
+        That includes a limit on runs in the agent's own code, if the gate admits only as many runs as it has workers.
+        """
+        is_own_limit = self.feed is Feed.WORKERS and self.enforced is Enforced.AGENT
+        return self.feed is Feed.POOL or self.serves_runs or (is_own_limit and behind_gate)
 
     @property
     def written(self) -> bool:

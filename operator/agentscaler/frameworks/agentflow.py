@@ -145,14 +145,9 @@ PRESET: Final = Preset(
         },
     ),
     spec_defaults(
-        objectives={"errorRate": {"targetPercent": "0.1"}},
         tuning={
-            "workers": {"max": 100, "initial": 50},
+            "workers": {"max": 100},
             "cache": {"initial": "100Mi", "ttlSeconds": {"min": 300, "max": 86_400, "initial": 3600}},
-            "circuitBreaker": {
-                "failureRateThresholdPercent": {"initial": 50},
-                "waitDurationInOpenStateSeconds": {"initial": 30},
-            },
         },
     ),
     Adapter(file="agentflow.toml", format=Format.TOML, settings=SETTINGS, entry_bytes=100 * 2**20 / 10_000),

@@ -57,7 +57,7 @@ PRESET: Final = Preset(
             "upstreamCallRate": "AgentGraph does not count provider calls. Export agent_upstream_calls_total.",
         },
     ),
-    spec_defaults(tuning={"workers": {"initial": 10}}),
+    spec_defaults(),
     Adapter(file="agentgraph.env", format=Format.ENV, settings=SETTINGS),
     "AgentGraph (Rust)",
     "version 0.3.0 of the repository, which is unpublished (`agent_graph` on crates.io is a different project)",

@@ -83,10 +83,7 @@ PRESET: Final = Preset(
             ),
         },
     ),
-    spec_defaults(
-        objectives={"errorRate": {"targetPercent": 5}},
-        tuning={"workers": {"initial": 5}, "cache": {"ttlSeconds": {"initial": 3600}}},
-    ),
+    spec_defaults(tuning={"cache": {"ttlSeconds": {"initial": 3600}}}),
     Adapter(file="appsettings.json", format=Format.JSON, separator=":", settings=SETTINGS),
     "AIAgentSharp (C#)",
     "AIAgentSharp 1.0.11",

@@ -20,6 +20,7 @@ SETTINGS: Final = (
         unit=Unit.COUNT,
         default=4,
         feed=Feed.WORKERS,
+        serves_runs=True,
         note="Threads for each synchronous tool, never fewer than the number of CPUs. It does not limit runs.",
     ),
     Setting(
@@ -86,16 +87,7 @@ PRESET: Final = Preset(
             "upstreamCallRate": "AIECS does not count provider calls. Export agent_upstream_calls_total.",
         },
     ),
-    spec_defaults(
-        tuning={
-            "workers": {"initial": 10},
-            "cache": {"initial": "100Mi", "ttlSeconds": {"max": 3600, "initial": 300}},
-            "circuitBreaker": {
-                "failureRateThresholdPercent": {"initial": 50},
-                "waitDurationInOpenStateSeconds": {"initial": 60},
-            },
-        }
-    ),
+    spec_defaults(tuning={"cache": {"initial": "100Mi", "ttlSeconds": {"max": 3600, "initial": 300}}}),
     Adapter(file="aiecs.env", format=Format.ENV, settings=SETTINGS, entry_bytes=100 * 2**20 / 1000),
     "AIECS (Python)",
     "aiecs 2.2.0 from PyPI",

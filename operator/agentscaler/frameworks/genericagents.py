@@ -94,9 +94,7 @@ PRESET: Final = Preset(
             "upstreamCallRate": "GenericAgents does not count provider calls. Export agent_upstream_calls_total.",
         },
     ),
-    spec_defaults(
-        tuning={"workers": {"max": 200, "initial": 100}, "cache": {"ttlSeconds": {"max": 3600, "initial": 900}}}
-    ),
+    spec_defaults(tuning={"workers": {"max": 200}, "cache": {"ttlSeconds": {"max": 3600, "initial": 900}}}),
     Adapter(file="appsettings.json", format=Format.JSON, separator=":", settings=SETTINGS),
     "GenericAgents (C#)",
     "GenericAgents 1.2.0",

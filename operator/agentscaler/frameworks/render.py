@@ -19,7 +19,19 @@ class Rendered:
     """Settings that should change but were not written, because they are read only at startup."""
 
 
-def render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float, *, restart: bool) -> Rendered:
+@dataclass(frozen=True, slots=True)
+class Pools:
+    """How to size the pools that are read only at startup, if pods are not restarted for a change."""
+
+    most_workers: int
+    """`workers.max`. A pool of this size suffices for the whole life of a pod."""
+    behind_gate: bool = False
+    """Whether a gate limits the runs."""
+
+
+def render(
+    adapter: Adapter, settings: Settings, base: str, entry_bytes: float, *, restart: bool, pools: Pools | None = None
+) -> Rendered:
     """Put the decided settings into a settings file and preserve everything else.
 
     Args:
@@ -28,6 +40,7 @@ def render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float, 
         base: The user's base file, or "" if there is none.
         entry_bytes: The mean size of a cache entry.
         restart: Whether settings that are read only at startup may be written.
+        pools: Without `restart`, how to size the pools among those settings. With None, they are not written either.
 
     Raises:
         BrokenFile: The base file cannot be parsed, or a tuned setting has a value of the wrong type.
@@ -45,13 +58,17 @@ def render(adapter: Adapter, settings: Settings, base: str, entry_bytes: float, 
             continue
         present = _present(adapter, document, setting, base)
         stated = present if present is not None else _default(setting)
-        wanted = derive.value(setting, settings, entry_bytes, stated)
+        most_workers = None if restart or setting.hot else _most_workers(setting, settings, pools)
+        if most_workers is None:
+            wanted = derive.value(setting, settings, entry_bytes, stated)
+        else:
+            wanted = derive.pool(most_workers * setting.ratio, stated)
         assert wanted is not None
         output = units.native(setting, wanted)
         known = stated if setting.feed is Feed.POOL else present
         if known is not None and units.ours(setting, output) == known:
             continue  # The file has the same value in another notation, or a pool that is large enough.
-        if restart or setting.hot:
+        if restart or setting.hot or most_workers is not None:
             changes.append((setting, output))
         elif stated is None or units.ours(setting, output) != stated:
             withheld.append(setting)
@@ -82,6 +99,13 @@ def entry_bytes_of(adapter: Adapter, text: str, max_bytes: int | None, *, restar
         if max_bytes and present is not None and low < present < high:
             return max_bytes / (present / setting.ratio)
     return None
+
+
+def _most_workers(setting: Setting, settings: Settings, pools: Pools | None) -> int | None:
+    """Return the workers for which a setting is sized once, or None if it is no pool."""
+    if pools is None or not setting.is_pool(behind_gate=pools.behind_gate):
+        return None
+    return max(pools.most_workers, settings.workers or 0)
 
 
 def _is_optional(document: files.Document, setting: Setting) -> bool:

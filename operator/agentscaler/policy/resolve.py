@@ -13,6 +13,7 @@ from agentscaler.api.tuning import Tuning, Workers
 from agentscaler.core.model.policy import LIVE_WORKERS, Policy
 from agentscaler.core.model.settings import SettingName, Settings
 from agentscaler.core.model.settings import describe as value_of
+from agentscaler.frameworks.adapter import Adapter, Feed
 from agentscaler.frameworks.defaults import SpecDefaults
 from agentscaler.frameworks.preset import Preset
 from agentscaler.frameworks.registry import PRESETS
@@ -104,12 +105,21 @@ def _resolve(spec: AgentDeploymentSpec, absent: frozenset[SettingName]) -> Resol
 
 
 def _with_worker_reserve(defaults: SpecDefaults, spec: AgentDeploymentSpec, preset: Preset) -> SpecDefaults:
-    """Raise the default maximum of workers if they change without a restart and without a framework's settings."""
-    if preset.adapter is not None or choices.delivery(spec).restart or choices.workers_variable(spec):
+    """Raise the default maximum of workers if they change without a restart, and no framework limits the runs."""
+    if choices.delivery(spec).restart or choices.workers_variable(spec):
+        return defaults
+    if preset.adapter is not None and not _follows_gate(spec, preset.adapter):
         return defaults
     tuning = defaults.tuning or Tuning()
     workers = (tuning.workers or Workers()).model_copy(update={"max": LIVE_WORKERS})
     return defaults.model_copy(update={"tuning": tuning.model_copy(update={"workers": workers})})
+
+
+def _follows_gate(spec: AgentDeploymentSpec, adapter: Adapter) -> bool:
+    """Return whether a gate limits the runs, and no native setting keeps a pod below that limit."""
+    if spec.gate is None or spec.gate.inbound is False:
+        return False
+    return all(each.hot or each.is_pool(behind_gate=True) for each in adapter.fed(Feed.WORKERS))
 
 
 _NO_EFFECT: Final = {

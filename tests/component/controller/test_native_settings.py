@@ -155,10 +155,10 @@ async def test_a_restart_setting_is_reported_and_not_written_to_running_pods(sta
     put_base(stage, BASE)
     stage.apply(framework="aiecs", delivery={"baseConfigMap": {"name": "mine"}}, tuning=TUNING)
     await stage.settle()
-    assert native(stage) == BASE
+    assert native(stage) == BASE.replace("WORKERS=3", "WORKERS=64"), "only the pool is written, for workers.max"
     condition = stage.condition("NativeSettings")
     assert (condition["status"], condition["reason"]) == ("False", "RestartNeeded")
-    assert "TOOL_EXECUTOR_MAX_WORKERS" in condition["message"]
+    assert "reads TOOL_EXECUTOR_CACHE_SIZE, TOOL_EXECUTOR_CACHE_TTL only at startup" in condition["message"]
     assert "delivery.mode: Restart" in condition["message"]
     assert stage.tuning()["workers"] == {"maxConcurrent": 7}, "tuning.json is still written for agents that reload it"
 
@@ -172,7 +172,8 @@ async def test_variable_that_overrides_the_file_is_reported(stage: Stage) -> Non
     condition = stage.condition("NativeSettings")
     assert (condition["status"], condition["reason"]) == ("Unknown", "Shadowed"), "the agent's loader decides"
     assert condition["message"].startswith("The pod template sets TOOL_EXECUTOR_MAX_WORKERS, which may override the")
-    # In Hot mode, the user is expected to set the variable.
+    # In Hot mode, the user is expected to set the variables that are not pools.
+    template = {"spec": {"containers": [{**container, "env": [{"name": "TOOL_EXECUTOR_CACHE_TTL", "value": "60"}]}]}}
     stage.apply(framework="aiecs", tuning=TUNING, template=template)
     await stage.until(lambda: stage.condition("NativeSettings")["reason"] == "RestartNeeded", "no other advice")
 

@@ -12,7 +12,6 @@ import tomllib
 from typing import Any
 
 import pytest
-import yaml
 from yarl import URL
 
 from agentscaler.api.spec import parse_spec
@@ -25,7 +24,7 @@ from agentscaler.gate.egress.upstream import Upstream
 from agentscaler.policy.resolve import resolve
 from agentscaler.sidecar.egress import assumed_variables, route_through_gate
 from agentscaler_runtime.target import Target
-from tests.support import ROOT
+from tests.support.frameworks import GUIDED, code_on_page, example, page
 
 DECIDED = Settings(3, 12, Cache(64 * 2**20, 900), Breaker(50, 45, 60, 10, 2))
 CALLS: dict[str, dict[str, Any]] = {
@@ -37,18 +36,6 @@ CALLS: dict[str, dict[str, Any]] = {
 }
 """The parameters of a chat call from an agent that follows its page."""
 V1BETA = 'name = "planner"\ntimeout = "5m"\n\n[llm]\nprovider = "openai"\nmodel = "gpt-4o"\n'
-
-
-def example(framework: str, kind: str) -> dict[str, Any]:
-    documents = yaml.safe_load_all((ROOT / "examples" / f"{framework}.yaml").read_text())
-    (found,) = (each for each in documents if each["kind"] == kind)
-    return dict(found)
-
-
-def code_on_page(framework: str, language: str) -> str:
-    """Return the code blocks of a framework's page that are in one language."""
-    page = (ROOT / "docs/how-to/frameworks" / f"{framework}.md").read_text()
-    return "".join(re.findall(f"```{language}\n(.*?)```", page, re.DOTALL))
 
 
 def rendered(framework: str, base: str, *, restart: bool = True) -> str:
@@ -132,7 +119,7 @@ def test_proxy_accepts_the_version_that_the_vllm_provider_appends(base: str, pat
 
 
 def test_agentgraph_base_file_completes_the_production_config() -> None:
-    text = rendered("agentgraph", code_on_page("agentgraph", "ini"))
+    text = rendered("agentgraph", example("agentgraph", "ConfigMap")["data"]["agentgraph.env"])
     values = dict(line.lower().split("=") for line in text.splitlines())
     assert values.pop("llm_provider")
     assert values.pop("monitoring_enabled") in {"true", "false"}
@@ -141,7 +128,7 @@ def test_agentgraph_base_file_completes_the_production_config() -> None:
 
 
 def test_genericagents_base_file_has_what_its_loader_requires() -> None:
-    config = json.loads(rendered("genericagents", code_on_page("genericagents", "json")))
+    config = json.loads(rendered("genericagents", example("genericagents", "ConfigMap")["data"]["appsettings.json"]))
     assert config["AgentSystem"]["Name"]
     assert config["AgentSystem"]["Environment"]
     assert re.fullmatch(r"\d+\.\d+\.\d+", config["AgentSystem"]["Version"])
@@ -152,3 +139,21 @@ def test_genericagents_base_file_has_what_its_loader_requires() -> None:
 @pytest.mark.parametrize(("framework", "flag"), [("aiagentsharp", "Succeeded"), ("genericagents", "IsSuccess")])
 def test_page_turns_a_failed_result_into_a_server_error(framework: str, flag: str) -> None:
     assert re.search(rf"result\.{flag} \? .* : .*statusCode: 5\d\d", code_on_page(framework, "csharp"))
+
+
+@pytest.mark.parametrize("framework", GUIDED)
+def test_example_provides_the_variables_port_and_probe_that_its_page_uses(framework: str) -> None:
+    (agent,) = example(framework, "AgentDeployment")["spec"]["template"]["spec"]["containers"]
+    code = code_on_page(framework)
+    variables = {each["name"] for each in agent["env"]} | {"OPENAI_API_KEY"}  # which the user adds
+    assert set(re.findall(r"\b(?:OPENAI|DOTNET)_\w+", page(framework))) <= variables
+    if framework != "agentgraph":  # Its page has no server.
+        assert re.findall(r"(?::|--port )(\d{4})\b", page(framework)) == [str(agent["ports"][0]["containerPort"])]
+        assert agent["readinessProbe"]["httpGet"]["path"] + '"' in code
+
+
+@pytest.mark.parametrize("framework", ["aiagentsharp", "genericagents"])
+def test_dotnet_example_lets_the_heap_use_most_of_the_memory_limit(framework: str) -> None:
+    (agent,) = example(framework, "AgentDeployment")["spec"]["template"]["spec"]["containers"]
+    variables = {each["name"]: each["value"] for each in agent["env"]}
+    assert int(variables["DOTNET_GCHeapHardLimitPercent"], 16) == 95

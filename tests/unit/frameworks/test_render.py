@@ -20,7 +20,7 @@ from agentscaler.frameworks import aiecs, derive, files, units
 from agentscaler.frameworks.adapter import Adapter, Feed, Format, Place, Setting, Unit
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.frameworks.render import entry_bytes_of, render
+from agentscaler.frameworks.render import Pools, entry_bytes_of, render
 from agentscaler.policy.resolve import resolve
 from tests.support.api.corpus import owned
 
@@ -166,6 +166,39 @@ def test_aiecs_gets_an_env_file_with_its_variable_names() -> None:
         "SEARCH_TOOL_GROUNDING_CIRCUIT_BREAKER_THRESHOLD=5",
         "SEARCH_TOOL_GROUNDING_CIRCUIT_BREAKER_TIMEOUT=45",
     ]
+
+
+@pytest.mark.parametrize(
+    ("name", "behind_gate", "values"),
+    [
+        ("aiecs", False, {"TOOL_EXECUTOR_MAX_WORKERS": 150}),
+        ("genericagents", False, {"Performance:ConnectionPoolSize": 150}),
+        ("genericagents", True, {"Performance:ConnectionPoolSize": 150, "Performance:MaxConcurrentAgents": 150}),
+        ("agentgraph", False, {}),
+        ("agentgraph", True, {"MAX_CONCURRENT_AGENTS": 150}),
+        ("langgraph", True, {}),
+    ],
+)
+def test_running_pods_get_pools_for_the_most_workers_but_no_higher_limit_on_runs(
+    name: str, behind_gate: bool, values: dict[str, int]
+) -> None:
+    adapter, pools = adapter_of(name), Pools(150, behind_gate)
+    made = render(adapter, DECIDED, "", 1000.0, restart=False, pools=pools)
+    document = files.read(adapter.format, made.text)
+    found = {adapter.name(each): document.get(each.path) for each in adapter.settings if each.written}
+    assert {key: int(value) for key, value in found.items() if value is not None} == values
+    assert not values.keys() & {adapter.name(each) for each in made.withheld}
+    assert render(adapter, replace(DECIDED, workers=40), "", 1000.0, restart=False, pools=pools).text == made.text
+
+
+def test_pool_of_the_user_is_never_lowered_for_running_pods() -> None:
+    base = "TOOL_EXECUTOR_MAX_WORKERS=500\n"
+    assert render(adapter_of("aiecs"), DECIDED, base, 1000.0, restart=False, pools=Pools(64)).text == base
+
+
+def test_pools_follow_the_workers_if_pods_are_restarted() -> None:
+    text = render(adapter_of("aiecs"), DECIDED, "", 1000.0, restart=True, pools=Pools(64)).text
+    assert "TOOL_EXECUTOR_MAX_WORKERS=12\n" in text
 
 
 def test_langgraph_gets_its_one_variable() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
@@ -26,8 +27,7 @@ def test_every_framework_that_a_spec_may_name_has_a_preset() -> None:
 
 def test_framework_supplies_its_defaults() -> None:
     policy = resolved(framework="agentflow").policy
-    assert policy.objectives.error_ratio == pytest.approx(0.001)
-    assert (policy.workers.initial, policy.workers.max) == (50, 100)
+    assert (policy.workers.initial, policy.workers.max) == (None, 100)
     assert policy.cache.ttl_seconds == Range(300, 86_400, 3600)
 
 
@@ -69,7 +69,7 @@ def test_spec_takes_precedence_over_the_preset() -> None:
         tuning={"workers": {"initial": 5, "max": 20}},
     ).policy
     assert policy.objectives.latency == QuantileObjective(0.9, 9.0)
-    assert policy.objectives.error_ratio == pytest.approx(0.001), "unset values keep the preset's default"
+    assert policy.cache.ttl_seconds == Range(300, 86_400, 3600), "unset values keep the preset's default"
     assert (policy.workers.initial, policy.workers.max) == (5, 20)
 
 
@@ -148,7 +148,7 @@ def test_explain_shows_the_framework_defaults() -> None:
         shown.print(explained(from_status(body, missing="test"), full=False, now=0.0))
     text = capture.get()
     assert "framework agentflow, settings in agentflow.toml on top of agentflow.toml of ConfigMap mine" in text
-    assert "workers: mode Auto, min 1, max 100, initial 50" in text
+    assert re.search(r"workers: mode Auto, min 1, max 100\b(?!, initial)", text)
     assert "not in the framework's own metrics: queueWait (" in text
 
 

@@ -24,7 +24,8 @@ CONTAINER = {"name": "agent", "image": "agent"}
 
 VALUES = [place for place, text in EXAMPLES.items() if text.startswith("# values.yaml\n")]
 SCRAPE_CONFIGS = [place for place, text in EXAMPLES.items() if text.startswith("# prometheus.yml\n")]
-MANIFESTS = [place for place in EXAMPLES if place not in VALUES + SCRAPE_CONFIGS]
+GATEWAYS = [place for place, text in EXAMPLES.items() if text.startswith("# litellm.yaml\n")]
+MANIFESTS = [place for place in EXAMPLES if place not in VALUES + SCRAPE_CONFIGS + GATEWAYS]
 
 
 def completed(document: dict[str, Any]) -> dict[str, Any]:
@@ -59,6 +60,14 @@ def test_chart_values_are_valid(place: str) -> None:
 def test_scrape_jobs_set_an_interval(place: str) -> None:
     (config,) = documents(EXAMPLES[place])
     assert {job.get("scrape_interval") for job in config["scrape_configs"]} == {"15s"}
+
+
+@pytest.mark.parametrize("place", GATEWAYS)
+def test_gateway_falls_back_to_models_that_it_lists(place: str) -> None:
+    (config,) = documents(EXAMPLES[place])
+    (fallbacks,) = config["router_settings"]["fallbacks"]
+    used = {name for model, backups in fallbacks.items() for name in (model, *backups)}
+    assert used == {each["model_name"] for each in config["model_list"]}
 
 
 def test_every_kind_of_example_is_found() -> None:

@@ -19,7 +19,7 @@ from cachetools import LRUCache
 from agentscaler.core.model.settings import Settings
 from agentscaler.frameworks.adapter import Adapter
 from agentscaler.frameworks.errors import BrokenFile
-from agentscaler.frameworks.render import Rendered, entry_bytes_of, render
+from agentscaler.frameworks.render import Pools, Rendered, entry_bytes_of, render
 
 MAX_CPU_SECONDS = 3.0
 """The limit for one file. An ordinary one of the largest allowed size takes a fraction of it."""
@@ -52,14 +52,22 @@ class FileWorker:
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def render(
-        self, namespace: str, adapter: Adapter, settings: Settings, base: str, *, entry_bytes: float, restart: bool
+        self,
+        namespace: str,
+        adapter: Adapter,
+        settings: Settings,
+        base: str,
+        *,
+        entry_bytes: float,
+        restart: bool,
+        pools: Pools | None = None,
     ) -> Rendered:
         """Return the result of `render`.
 
         Raises:
             BrokenFile: As for `render`, or the file takes too long.
         """
-        work = partial(render, adapter, settings, base, entry_bytes, restart=restart)
+        work = partial(render, adapter, settings, base, entry_bytes, restart=restart, pools=pools)
         outcome = await self._outcome(namespace, base, work)
         if outcome.why:
             raise BrokenFile(outcome.why, outcome.line)

@@ -4,14 +4,17 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from functools import partial
+from typing import Any
 
+from agentscaler.api.gate import Gate
 from agentscaler.controller.apply.file_worker import FileWorker
 from agentscaler.core.model.observation import Observation, SignalName
-from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.settings import SettingName, Settings
 from agentscaler.frameworks import derive
-from agentscaler.frameworks.adapter import Adapter
+from agentscaler.frameworks.adapter import Adapter, Setting
 from agentscaler.frameworks.errors import BrokenFile
 from agentscaler.frameworks.registry import PRESETS
+from agentscaler.frameworks.render import Pools
 from agentscaler.kube.read.live_state import ConfigMapFacts
 from agentscaler.policy import choices
 from agentscaler.status.facts import Inputs, NativeFacts
@@ -64,7 +67,7 @@ async def native(
         last_tuning: The `tuning.json` that was written with it.
     """
     adapter, spec = _adapter(inputs), inputs.spec
-    if adapter is None or spec is None:
+    if adapter is None or spec is None or inputs.resolved is None:
         return NativeFile()
     restart, base = choices.delivery(spec).restart, inputs.live.base
     namespace, last = inputs.record.namespace, settings_file.settings_of(last_tuning) if last_tuning else None
@@ -73,7 +76,10 @@ async def native(
         kept = await worker.entry_bytes(namespace, adapter, last_good, last.cache.max_bytes, restart=restart)
     entry_bytes = derive.mean_entry(_learned_entry_bytes(inputs.observation), kept, adapter.entry_bytes)
     settings = replace(settings, replicas=0)  # no file contains the replica count
-    rendered = partial(worker.render, namespace, adapter, settings, entry_bytes=entry_bytes, restart=restart)
+    pools = Pools(inputs.resolved.policy.workers.max, behind_gate=_gate_limits_runs(inputs, spec.gate))
+    rendered = partial(
+        worker.render, namespace, adapter, settings, entry_bytes=entry_bytes, restart=restart, pools=pools
+    )
     wrong = NativeFacts(adapter.file)
     if base is None or base.text is not None:
         try:
@@ -81,8 +87,9 @@ async def native(
         except BrokenFile as error:
             wrong = NativeFacts(adapter.file, broken=error)
         else:
-            withheld = tuple(adapter.name(each) for each in render_result.withheld)
-            facts = NativeFacts(adapter.file, shadowed=_shadowed(inputs, adapter, restart=restart), withheld=withheld)
+            withheld = (adapter.name(each) for each in render_result.withheld if not _is_in_gate(each, spec.gate))
+            shadowed = _shadowed(inputs, adapter, pools, restart=restart)
+            facts = NativeFacts(adapter.file, shadowed=shadowed, withheld=tuple(withheld))
             return NativeFile(adapter.file, render_result.text, based=base is not None, facts=facts)
     if last_good is None:
         return NativeFile(adapter.file, facts=wrong)
@@ -93,20 +100,44 @@ async def native(
     return NativeFile(adapter.file, text, based=True, facts=wrong)
 
 
-def _shadowed(inputs: Inputs, adapter: Adapter, *, restart: bool) -> tuple[str, ...]:
+def _shadowed(inputs: Inputs, adapter: Adapter, pools: Pools, *, restart: bool) -> tuple[str, ...]:
     """Return the container's env variables that may override the file. Adopted Deployments are not checked.
 
     A setting that is not written, because the agent reads it only at startup, is the user's to set in either place.
     """
-    pod = (inputs.record.spec_raw.get("template") or {}).get("spec") or {}
-    agent_containers = [each for each in pod.get("containers") or () if each.get("name") == inputs.live.container]
+    containers = _agent_containers(inputs)
     # The API server validates `env` only when the Deployment is written.
-    entries = (each for container in agent_containers if isinstance(env := container.get("env"), list) for each in env)
+    entries = (each for container in containers if isinstance(env := container.get("env"), list) for each in env)
     variable_names = {str(each.get("name")).lower() for each in entries if isinstance(each, dict)}
     variables = (
-        adapter.variable(setting) for setting in adapter.settings if setting.written and (setting.hot or restart)
+        adapter.variable(setting)
+        for setting in adapter.settings
+        if setting.written and (setting.hot or restart or setting.is_pool(behind_gate=pools.behind_gate))
     )
     return tuple(variable for variable in variables if variable.lower() in variable_names)
+
+
+def _gate_limits_runs(inputs: Inputs, gate: Gate | None) -> bool:
+    """Return whether runs pass through a gate. The gate of a queue worker sees only its model calls."""
+    if gate is None or gate.inbound is False or inputs.lacks_gate:
+        return False
+    if inputs.live.workload is not None:
+        return not inputs.live.workload.template.gate_args.no_inbound
+    has_port = any(container.get("ports") for container in _agent_containers(inputs))
+    return has_port or gate.configures_inbound
+
+
+def _is_in_gate(setting: Setting, gate: Gate | None) -> bool:
+    """Return whether the gate has the tuned cache or circuit breaker, so that the framework's own need not follow."""
+    if gate is None:
+        return False
+    parts = {SettingName.CACHE: gate.cache, SettingName.CIRCUIT_BREAKER: gate.providers}
+    return any(part is not None and setting.feed.startswith(name) for name, part in parts.items())
+
+
+def _agent_containers(inputs: Inputs) -> list[dict[str, Any]]:
+    pod = (inputs.record.spec_raw.get("template") or {}).get("spec") or {}
+    return [each for each in pod.get("containers") or () if each.get("name") == inputs.live.container]
 
 
 def _adapter(inputs: Inputs) -> Adapter | None:
