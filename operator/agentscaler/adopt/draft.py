@@ -99,7 +99,8 @@ class Draft:
         for heading, notes in (("Not carried over:", self.omissions), ("Next steps:", self.next_steps)):
             if notes:
                 lines += ["#", f"# {heading}", *(line for note in notes for line in _comment(note, "- "))]
-        spec = {**self.spec, "tuning": {**self.spec["tuning"], "replicas": self.replicas}}
+        spec = {name: value for name, value in self.spec.items() if name != "tuning"}  # tuning is printed last
+        spec["tuning"] = {**self.spec["tuning"], "replicas": self.replicas}
         body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": self.metadata, "spec": spec}
         return "\n".join([*lines, dumped(body)])
 

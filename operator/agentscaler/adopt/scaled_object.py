@@ -7,6 +7,7 @@ from typing import Final
 from agentscaler.adopt.cron import windows
 from agentscaler.adopt.draft import Body, Draft, UnsupportedError, mapping, mappings
 from agentscaler.adopt.hpa import CUSTOM_METRIC, NO_RESOURCE_TARGET, carry_behavior
+from agentscaler.adopt.objectives import carry_objective
 from agentscaler.adopt.queues import QUEUES, Options
 from agentscaler.api.schedules import MAX_SCHEDULES
 from agentscaler.core.constraints.schedules import zone
@@ -29,7 +30,7 @@ _ADVANCED_WITHOUT_EQUIVALENT: Final = {
 
 
 def convert_scaled_object(draft: Draft, spec: Body, annotations: Body) -> None:
-    """Carry over the bounds, behavior, fallback, cron triggers and first queue trigger of a ScaledObject."""
+    """Carry over the bounds, behavior, fallback, objectives, cron triggers and first queue trigger."""
     draft.carry_bound("spec.maxReplicaCount", "max", spec.get("maxReplicaCount", _DEFAULT_MAX_REPLICAS))
     draft.carry_bound("spec.minReplicaCount", "min", spec.get("minReplicaCount") or None)
     advanced = mapping(spec.get("advanced"), "spec.advanced")
@@ -57,11 +58,11 @@ def _omit(draft: Draft, origin: str, fields: Body, reasons: dict[str, str], carr
 
 
 def _trigger(draft: Draft, index: int, trigger: Body, *, combined: bool) -> bool:
-    """Convert a trigger, and return whether it was carried over."""
+    """Convert a trigger, and return whether its equivalent can start the first pod. An objective cannot."""
     kind = str(trigger.get("type"))
     origin = f"spec.triggers[{index}] ({' '.join(str(trigger[key]) for key in ('type', 'name') if key in trigger)})"
     options = Options(mapping(trigger.get("metadata"), f"spec.triggers[{index}].metadata"))
-    if kind != "cron" and kind not in QUEUES:
+    if kind not in {"cron", "prometheus", *QUEUES}:
         draft.omit(
             origin, NO_RESOURCE_TARGET if kind in _RESOURCES else f"It has no built-in template. {CUSTOM_METRIC}"
         )
@@ -70,13 +71,19 @@ def _trigger(draft: Draft, index: int, trigger: Body, *, combined: bool) -> bool
         draft.omit(origin, "It is an input of spec.advanced.scalingModifiers. See that entry.")
         return False
     try:
-        carried = _cron(draft, origin, options) if kind == "cron" else _queue(draft, origin, trigger, options)
+        match kind:
+            case "cron":
+                carried = _cron(draft, origin, options)
+            case "prometheus":
+                carried = carry_objective(draft, origin, trigger, options)
+            case _:
+                carried = _queue(draft, origin, trigger, options)
     except UnsupportedError as error:
         draft.omit(origin, str(error))
         return False
     if carried and (unread := options.unread()):
         draft.omit(origin, f"These options have no equivalent: {', '.join(unread)}. Check whether you need them.")
-    return carried
+    return carried and kind != "prometheus"
 
 
 def _cron(draft: Draft, origin: str, options: Options) -> bool:
@@ -139,7 +146,7 @@ def _scale_to_zero(draft: Draft, *, can_wake: bool) -> None:
         # Where windows overlap, the highest min applies.
         draft.carry(origin, _SCHEDULES, [*schedules, {"name": "idle", "start": "00:00", "end": "24:00", "min": 0}])
     else:
-        draft.omit(origin, "min is 1, because not every trigger that starts a pod was carried over. 0 needs a queue.")
+        draft.omit(origin, "min is 1, because not every trigger has an equivalent that starts a pod. 0 needs a queue.")
 
 
 def _fallback(draft: Draft, fallback: Body) -> None:

@@ -42,8 +42,9 @@ def adopt(
 ) -> None:
     """Print an AgentDeployment in mode Recommend for an HPA or a KEDA ScaledObject.
 
-    The command carries over the bounds, behavior, fallback, cron triggers and a queue trigger. Comments list everything
-    else. It changes nothing in the cluster.
+    The command carries over the bounds, behavior, fallback, cron triggers and a queue trigger. A Prometheus trigger on
+    a latency quantile or an error ratio becomes an objective. Comments list everything else. The command changes
+    nothing in the cluster.
     """
     if bool(name) == bool(files):
         fail(CliError("pass either NAMESPACE/NAME or -f FILE", exit_code=2))
