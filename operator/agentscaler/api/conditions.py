@@ -43,7 +43,8 @@ class ConditionType(StrEnum):
     """False when an objective in `spec.objectives` is missed by more than chance explains. It does not affect
     `Ready`."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
-    """True when runs would exceed the latency SLO even without waiting."""
+    """True when more pods cannot meet the latency SLO: runs are too slow without waiting, or added pods did not
+    help."""
     UNEVEN_LOAD = "UnevenLoad"
     """True when runs stay queued at some pods while other pods are idle."""
     MEMORY_LEAK = "MemoryLeak"
@@ -499,8 +500,9 @@ class Reason(StrEnum):
     NO_DATA = "NoData"
     """On `ObjectivesMet` (Unknown). An objective cannot be measured. The message names the remedy."""
     SERVICE_TIME = "ServiceTime"
-    """On `ObjectiveUnreachable` (True). Runs take longer than `spec.objectives.latency` allows even without waiting, so
-    more pods would not help. Make the runs faster, or relax the SLO."""
+    """On `ObjectiveUnreachable` (True). More pods do not help. Either runs take longer than `spec.objectives.latency`
+    allows even without waiting, or the operator has added pods and the miss did not shrink. The message says which.
+    Make the runs faster, check what all pods depend on, or relax the SLO."""
     NOT_TESTED = "NotTested"
     """On `ObjectiveUnreachable` (Unknown). The latency SLO is missed, and no test has shown yet whether more pods
     help."""

@@ -46,10 +46,16 @@ def objectives_met(ctx: DecisionContext) -> Condition:
 def objective_unreachable(ctx: DecisionContext) -> Condition:
     """Return whether more pods cannot meet the latency objective."""
     kind, is_missed = ConditionType.OBJECTIVE_UNREACHABLE, Objective.LATENCY in misses.missed(ctx)
-    if latency.is_out_of_reach(ctx) or (is_missed and experiment.is_futile(ctx, Objective.LATENCY)):
+    if latency.is_out_of_reach(ctx):
         why = (
             "Runs take longer than spec.objectives.latency allows even without waiting, so more pods would not help. "
             "Make the runs faster, or relax the objective."
+        )
+        return Condition(kind, True, Reason.SERVICE_TIME, why)
+    if is_missed and experiment.is_futile(ctx, Objective.LATENCY):
+        why = (
+            "The operator added pods, and the latency objective was still missed by as much. Make the runs faster, "
+            "check the model provider and whatever else all pods share, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
     if is_missed and not ctx.state.capacity.counted:
