@@ -32,6 +32,7 @@ from agentscaler.gate.defaults import (
     STANDBY_HOLD_SECONDS,
     TERMINATION_LOG,
     UID_VARIABLE,
+    WORKERS,
 )
 from agentscaler.gate.drain import begin
 from agentscaler.gate.transport.address import Address
@@ -189,7 +190,11 @@ def build_parser() -> ArgumentParser:
         type=Path,
     )
     option(
-        "--workers", "NUMBER", "Maximum number of concurrent runs. A value in tuning.json overrides it.", 8, type=int
+        "--workers",
+        "NUMBER",
+        "Maximum number of concurrent runs. A value in tuning.json overrides it.",
+        WORKERS,
+        type=int,
     )
     option(
         "--queue-size",

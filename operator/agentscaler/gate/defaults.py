@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+WORKERS: Final = 8
+"""The limit on concurrent runs until `tuning.json` sets one."""
 QUEUE_SIZE: Final = 100
 LARGEST_QUEUE: Final = 1000
 """The default queue grows up to this size if runs are short. They would fill it long before a new pod is ready."""

@@ -16,7 +16,7 @@ from yarl import URL
 
 from agentscaler.gate.addressee import for_own_service
 from agentscaler.gate.admin import Admin, Inbound
-from agentscaler.gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE
+from agentscaler.gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE, WORKERS
 from agentscaler.gate.fair_queue import FairQueue
 from agentscaler.gate.inbound import bypass
 from agentscaler.gate.inbound.nested import NestedRuns
@@ -52,7 +52,7 @@ class Options:
     """Address of the inbound proxy, or None for an agent that takes its work from elsewhere, such as a queue."""
     admin: Address
     settings_dir: Path | None = None
-    workers: int = 8
+    workers: int = WORKERS
     """Limit on concurrent runs, unless `tuning.json` sets one."""
     queue_size: int | None = None
     """None for the default, which grows with the rate of runs."""

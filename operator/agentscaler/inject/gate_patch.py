@@ -5,6 +5,7 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import Any, Final
 
+from agentscaler.inject.first_limit import open_gate
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -47,6 +48,7 @@ def gate_patch(
     if agent is None:
         raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
     equip(after, agent, record, image, config_maps)
+    open_gate(after, record)
     return {"spec": {"template": {"spec": _changes(before, after)}}}
 
 

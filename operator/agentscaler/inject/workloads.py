@@ -14,7 +14,9 @@ from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.target import DEFAULT_KIND
 from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
+from agentscaler.gate.defaults import WORKERS
 from agentscaler.inject import suitability
+from agentscaler.inject.first_limit import open_gate, throttling_warning
 from agentscaler.inject.gate_patch import unfollowed
 from agentscaler.inject.ports import names_of, served_port, tcp_ports
 from agentscaler.inject.stream import InjectError, Stream
@@ -220,6 +222,14 @@ def _equip(owner: Body, record: AgentDeploymentRecord, objects: Sequence[Body], 
     record = replace(record, spec=record.spec.model_copy(update={"gate": gate}))
     config_maps = {name_of(each): each.get("data") or {} for each in beside}
     equip(pod, agent, record, image or DEFAULT_IMAGE, config_maps)
+    open_gate(pod, record)
+    if not record.spec_raw:
+        yield (
+            f"No AgentDeployment was given for {title(owner)}, so its gate ignores your spec.gate, and limits each pod "
+            f"to {WORKERS} concurrent runs until the operator sets a limit. Pass the file with --agent-deployment."
+        )
+    elif warning := throttling_warning(pod, record):
+        yield warning
     if warning := unread_warning(needed_config_maps(owner["spec"]["template"], gate), config_maps):
         yield warning
     yield from route_to_gate(owner, objects, was_named=was_named)

@@ -82,6 +82,8 @@ class GateArgs:
     peers: tuple[str, ...] = field(default=(), metadata=_option("--peers", "shareQueue"))
     session_headers: tuple[str, ...] = field(default=(), metadata=_option("--session-header", "sessionHeaders"))
     caller_header: str | None = field(default=None, metadata=_option("--caller-header", "callerHeader"))
+    workers: int | None = field(default=None, metadata=_option("--workers", read=int))
+    """The concurrency limit until the operator sets one."""
     others: tuple[str, ...] = ()
     """Words that the user has added, and that the operator only preserves."""
 

@@ -202,6 +202,7 @@ async def test_unscraped_gates_are_reported_with_the_remedy(stage: Stage, promet
     await stage.until(lambda: stage.condition("MetricsAvailable").get("reason") == "NotScraped", "NotScraped")
     assert "agents.podMonitor.labels.release" in stage.condition("MetricsAvailable")["message"]
     assert "agents.podMonitor.enabled" in stage.condition("MetricsAvailable")["message"]
+    assert "each pod admits 8 concurrent runs" in stage.condition("MetricsAvailable")["message"]
     await signals.close()
 
 

@@ -79,9 +79,11 @@ def test_gate_accepts_every_flag() -> None:
 
 
 def test_arguments_written_by_hand_keep_their_meaning() -> None:
-    args = GateArgs.parse(["gate", "--workers", "4", "--listen", ":8000", "--queue-size=$(SIZE)"])
+    args = GateArgs.parse(
+        ["gate", "--settings-dir", "/x", "--workers", "4", "--listen", ":8000", "--queue-size=$(SIZE)"]
+    )
     assert (args.listen_port, args.queue_size) == (8000, None)
-    assert args.render() == ["gate", "--door=:8000", "--workers", "4", "--queue-size=$(SIZE)"]
+    assert args.render() == ["gate", "--door=:8000", "--workers=4", "--settings-dir", "/x", "--queue-size=$(SIZE)"]
 
 
 @pytest.mark.parametrize(("field", "value"), (UPDATABLE | STRUCTURAL).items())

@@ -11,6 +11,7 @@ import yaml
 
 from agentscaler.cli.common.cluster import CliError, Cluster
 from agentscaler.cli.common.common_options import fail
+from agentscaler.inject.first_limit import throttling_warning
 from agentscaler.inject.gate_patch import gate_patch, left_unpatched
 from agentscaler.inject.workloads import short_grace_warning
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
@@ -20,7 +21,7 @@ from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.sidecar.container import GateError, check_version
 from agentscaler.sidecar.egress import assumed_url_warning, assumed_variables
 from agentscaler.sidecar.env_from import needed_config_maps, unread_warning
-from agentscaler.sidecar.running import args_of
+from agentscaler.sidecar.running import args_of, sidecar_of
 
 
 def print_patch(target: str, namespace: str | None) -> None:
@@ -66,7 +67,11 @@ def _patch(target: str, namespace: str | None) -> str:
     unread = unread_warning(needed, config_maps)
     for warning in filter(None, (*patch_warnings(deployment), left_unpatched(record, deployment), unread)):
         print(f"Warning: {warning}", file=sys.stderr)
-    if variables := assumed_variables(args_of(patch["spec"]["template"]["spec"])):
+    changes = patch["spec"]["template"]["spec"]
+    adds_gate = not sidecar_of(deployment["spec"]["template"]["spec"])
+    if adds_gate and (throttling := throttling_warning(changes, record)):
+        print(f"Warning: {throttling}", file=sys.stderr)
+    if variables := assumed_variables(args_of(changes)):
         print(f"Warning: {assumed_url_warning(variables)}", file=sys.stderr)
     return yaml.safe_dump(patch, sort_keys=False)
 

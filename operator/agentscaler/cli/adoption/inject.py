@@ -41,7 +41,7 @@ def inject(
         typer.Option(
             metavar="FILE",
             help="File with the AgentDeployment that configures the gate. Default: the one in the input, or else "
-            "`gate: {}` and the name of the workload.",
+            "`gate: {}` and the name of the workload, with a warning.",
         ),
     ] = None,
     image: Annotated[
@@ -94,7 +94,7 @@ def _input() -> bytes:
     if sys.stdin.isatty():
         raise CliError(
             "expected manifests on standard input, for example: helm template CHART | agentscaler inject "
-            "--deployment NAME",
+            "--agent-deployment FILE",
             exit_code=2,
         )
     return sys.stdin.buffer.read()

@@ -10,16 +10,16 @@ from typing import Final
 from agentscaler.api.conditions import Reason
 from agentscaler.api.gate import Gate
 from agentscaler.core.model.observation import Health, Observation, SignalName
+from agentscaler.core.model.wording import counted
+from agentscaler.gate.defaults import WORKERS
 from agentscaler.kube.manifests.owned_objects import gate_advice
 from agentscaler.status.facts import Evidence, Inputs
+from agentscaler.stored import settings_file
 
 NOT_SCRAPED: Final = (
-    str(Reason.NOT_SCRAPED),
-    (
-        "Prometheus is not scraping the gate sidecars. Set agents.podMonitor.enabled=true in the Helm chart, "
-        "or add a scrape job. For kube-prometheus-stack, also set agents.podMonitor.labels.release to the name of its "
-        "Helm release. If a job exists, check that its selectors and relabel rules keep this namespace."
-    ),
+    "Prometheus is not scraping the gate sidecars. Set agents.podMonitor.enabled=true in the Helm chart, "
+    "or add a scrape job. For kube-prometheus-stack, also set agents.podMonitor.labels.release to the name of its "
+    "Helm release. If a job exists, check that its selectors and relabel rules keep this namespace."
 )
 HISTORY_LENGTH: Final = 20
 """The number of recent observations that count. A client that connects only at times appears in some of them."""
@@ -47,10 +47,21 @@ def with_gate_problems(inputs: Inputs) -> Observation:
         return replace(observation, problems=((str(Reason.NO_GATE), gate_advice(inputs.record)), *observation.problems))
     if observation.signal(SignalName.TARGETS).health is not Health.EMPTY:
         return observation
+    not_scraped = (str(Reason.NOT_SCRAPED), f"{NOT_SCRAPED}{_frozen_limit(inputs)}")
     found = tuple(
-        (NOT_SCRAPED if reason == Reason.SIGNALS_EMPTY else (reason, why)) for reason, why in observation.problems
+        (not_scraped if reason == Reason.SIGNALS_EMPTY else (reason, why)) for reason, why in observation.problems
     )
     return replace(observation, problems=found)
+
+
+def _frozen_limit(inputs: Inputs) -> str:
+    """Return a sentence with the concurrency limit that the gates keep for as long as they are not scraped."""
+    if inputs.gate_args.no_inbound:
+        return ""
+    settings, _ = settings_file.from_status(inputs.record.status.get("settings") or {})
+    initial = inputs.policy.workers.initial if inputs.policy is not None else None
+    limit = settings.workers or initial or inputs.gate_args.workers or WORKERS
+    return f" Until then, each pod admits {counted(limit, 'concurrent run')} and queues the rest."
 
 
 class GateHistory:

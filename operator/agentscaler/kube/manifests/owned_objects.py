@@ -197,7 +197,10 @@ def gate_advice(record: AgentDeploymentRecord) -> str:
 def inject_advice(record: AgentDeploymentRecord, *, before_patch: str = "") -> str:
     """Return how to give an adopted workload a current gate. A patch comes second, because it breaks Helm upgrades."""
     ref = record.target
-    advice = f"Pipe its original manifest through `{_inject_command(ref)}`, for example as a Helm post-renderer."
+    advice = (
+        f"Pipe its original manifest through `{_inject_command(ref)}`, for example as a Helm post-renderer. "
+        "FILE contains this AgentDeployment."
+    )
     if not ref.is_deployment:
         return advice
     which = f"deployment/{ref.name} --namespace {record.namespace}"
@@ -207,7 +210,7 @@ def inject_advice(record: AgentDeploymentRecord, *, before_patch: str = "") -> s
 
 def _inject_command(ref: WorkloadRef) -> str:
     kind = "" if ref.is_deployment else f"{ref.kind.lower()}/"
-    return f"agentscaler inject --deployment {kind}{ref.name}"
+    return f"agentscaler inject --deployment {kind}{ref.name} --agent-deployment FILE"
 
 
 def _template(
