@@ -36,7 +36,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo kind-up kind-down test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two e2e-tutorials check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -67,6 +67,12 @@ tools: linux setup ## Download or compile the programs that the tests need (once
 # Plots and traces need the simulator's packages.
 demo: linux $(if $(REPORT)$(TRACE),setup,$(DEMO_READY)) ## Run the demo without a cluster (FULL=1 adds a loss of metrics and a scale-in, KEEP=1 leaves it running, OPERATOR=off runs without the operator, REPORT=file.html writes plots, TRACE=file replays a load)
 	$(BIN)/python -m demo
+
+kind-up: linux $(DEMO_READY) ## Start a kind cluster with Prometheus, the operator and the example images, for the tutorials (needs Docker)
+	@$(BIN)/python -m harness.kind.playground up
+
+kind-down: linux $(DEMO_READY) ## Delete the cluster of kind-up
+	@$(BIN)/python -m harness.kind.playground down
 
 test-fast: setup ## Run the tests that need no program, process or compilation
 	$(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
@@ -133,6 +139,9 @@ e2e-drain: tools ## Drain a node during sleep, a wake and a protected run, on ki
 
 e2e-day-two: tools ## Release, roll back and leave under load on kind, and run beside KEDA (about 10 minutes; compiles KEDA once)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(DAY_TWO)
+
+e2e-tutorials: linux setup ## Run the commands of the README and of both tutorials on the cluster of kind-up (about 15 minutes)
+	$(BIN)/python -m pytest --capture=no --verbose e2e/tutorials
 
 check: setup ## Check lint, types, import layers, generated files and the docs
 	$(BIN)/ruff check

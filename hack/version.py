@@ -15,7 +15,7 @@ _PREFIXES: Final = {
     "charts/agentscaler/Chart.yaml": r"^(?:version|appVersion): ",
     "Dockerfile": r"^ARG VERSION=",
     "e2e/agents/*/Dockerfile": rf"^ARG VERSION=|{_IMAGE_TAG}",
-    "examples/*.yaml": _IMAGE_TAG,
+    "examples/**/*.yaml": _IMAGE_TAG,
     "README.md": _IMAGE_TAG,
     "docs/getting-started/*.md": _IMAGE_TAG,
 }

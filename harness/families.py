@@ -23,7 +23,7 @@ class Family:
         packages: Go package by binary name. For a crate, the value is the binary name too.
         flags: Extra arguments for ``go build``.
         for_kind: Whether only the tests in e2e/ need them, so that `make tools` skips them.
-        on_demand: Whether only a benchmark or a weekly test needs them, so that even `harness tools --all` skips them.
+        on_demand: Whether CI does without them, so that even `harness tools --all` skips them.
         home: Directory of the go.mod. Default: ``name`` under ``tools/``.
         crate: Whether the family is a Rust crate.
     """
@@ -170,6 +170,20 @@ FAMILIES = (
             home=MODULES / "keda",
         )
         for name, command in (("keda", "operator"), ("keda-adapter", "adapter"))
+    ),
+    *(
+        Family(
+            name,
+            {name: f"github.com/prometheus-operator/prometheus-operator/cmd/{command}"},
+            UNOPTIMIZED,
+            for_kind=True,
+            on_demand=True,
+            home=MODULES / "prometheus-operator",
+        )
+        for name, command in (
+            ("prometheus-operator", "operator"),
+            ("prometheus-config-reloader", "prometheus-config-reloader"),
+        )
     ),
 )
 FAMILY_OF = {binary: family for family in FAMILIES for binary in family.packages}

@@ -29,7 +29,9 @@ READY = "ready"
 
 
 @contextmanager
-def kind_cluster(name: str | None = None, *, agents: bool = True, worker: bool = False) -> Iterator[KindCluster]:
+def kind_cluster(
+    name: str | None = None, *, agents: bool = True, worker: bool = False, prometheus: bool = True
+) -> Iterator[KindCluster]:
     """Create a cluster with the images and Prometheus, but without the operator.
 
     If another process holds a cluster of this name (``python -m harness.kind up``), it is reused and left running. A
@@ -40,6 +42,7 @@ def kind_cluster(name: str | None = None, *, agents: bool = True, worker: bool =
         name: Name of the cluster. Default: ``AGENTSCALER_CLUSTER``, or ``agentscaler``.
         agents: Whether to build and load the images of the reference agent and the FastAPI agent.
         worker: Whether to add a second node. It is cordoned, so that the cluster's own pods run on the first.
+        prometheus: Whether to start the Prometheus of the scenarios. Its image is loaded in any case.
     """
     name = name or os.environ.get("AGENTSCALER_CLUSTER") or "agentscaler"
     with ExitStack() as stack:
@@ -73,8 +76,9 @@ def kind_cluster(name: str | None = None, *, agents: bool = True, worker: bool =
         examples = (built.agent, built.fastapi) if agents else ()
         cluster.load_images(built.operator, f"{images.OPERATOR}:{images.VERSION}", *examples, built.prometheus)
         with stage("wait for Prometheus, cluster DNS and kube-proxy"):
-            cluster.apply(PROMETHEUS.read_text().replace("@IMAGE@", built.prometheus))
-            cluster.wait_rolled_out("monitoring", "prometheus")
+            if prometheus:
+                cluster.apply(PROMETHEUS.read_text().replace("@IMAGE@", built.prometheus))
+                cluster.wait_rolled_out("monitoring", "prometheus")
             cluster.wait_rolled_out("kube-system", "coredns")
             cluster.wait_rolled_out("kube-system", "kube-proxy", of_kind="daemonset")
         if holds:
@@ -114,7 +118,7 @@ def _created(engine: Engine, name: str, image: str, options: tuple[str, ...], ku
     """Create a cluster. kind writes to `kubeconfig` instead of the user's, and creates a lock file next to it."""
     removal = f'{tools.ensure("kind")["kind"]} delete cluster --name "$1"; docker network rm {NETWORK}'
     with stage("delete leftovers of an earlier cluster"):
-        _remove(engine, name, kubeconfig)
+        remove(engine, name, kubeconfig)
     watcher = None
     try:
         variables = " ".join(f"{key}='{value}'" for key, value in engine.environment.items())
@@ -127,12 +131,13 @@ def _created(engine: Engine, name: str, image: str, options: tuple[str, ...], ku
         yield
     finally:
         with stage("kind delete cluster"):
-            _remove(engine, name, kubeconfig)
+            remove(engine, name, kubeconfig)
         if watcher is not None:
             watcher.communicate()
 
 
-def _remove(engine: Engine, name: str, kubeconfig: Path) -> None:
+def remove(engine: Engine, name: str, kubeconfig: Path) -> None:
+    """Delete a cluster and its network, if they exist."""
     kind(engine, "delete", "cluster", "--name", name, "--kubeconfig", str(kubeconfig))
     engine.docker("network", "rm", NETWORK, check=False)
     if engine.owned:
