@@ -30,8 +30,9 @@ markdown_extensions:
 nav:
   - Home: index.md
   - Getting started:
+      - getting-started/existing-service.md
+      - getting-started/add-the-gate.md
       - getting-started/install.md
-      - getting-started/first-agent.md
       - getting-started/demo.md
   - Concepts:
       - concepts/overview.md

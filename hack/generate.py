@@ -38,8 +38,8 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     for generator in (version, crd_files, contract, chart_values, dashboard, recording_rules, readme_plot):
         yield from generator.files(root)
     example = (root / "examples" / "any-agent.yaml").read_text(encoding="utf-8")
-    for page in (root / "README.md", root / "docs" / "getting-started" / "first-agent.md"):
-        yield page, markdown.with_generated(page, [f"```yaml\n{example}```"])
+    readme = root / "README.md"
+    yield readme, markdown.with_generated(readme, [f"```yaml\n{example}```"])
     reference = root / "docs" / "reference"
     yield reference / "api.md", api_reference.generate()
     yield reference / "cli.md", cli_reference.generate()

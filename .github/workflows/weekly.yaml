@@ -41,6 +41,7 @@ jobs:
           - target: e2e-full-pods
           - target: e2e-drain
           - target: e2e-day-two
+          - target: e2e-tutorials
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:

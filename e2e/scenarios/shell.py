@@ -54,6 +54,12 @@ def refusal(cluster: KindCluster, line: str) -> str:
     raise AssertionError(f"not refused: {line}\n{output}")
 
 
+def gated_manifest() -> str:
+    """Return the README's AgentDeployment that has a pod template and a gate, and its Service."""
+    (manifest,) = (each for each in blocks("README.md", "yaml") if "template:" in each)
+    return manifest
+
+
 def blocks(page: str, language: str) -> list[str]:
     """Return the code blocks of one language in a page of the repository."""
     return re.findall(rf"```{language}\n(.*?)```", (ROOT / page).read_text(), re.DOTALL)

@@ -9,7 +9,7 @@ import yaml
 
 from benchmarks.live import keda
 from e2e.scenarios.gated import METRICS_PORT, SMALL_GATE
-from e2e.scenarios.shell import blocks, refusal, type_in
+from e2e.scenarios.shell import blocks, gated_manifest, refusal, type_in
 from e2e.scenarios.steps import condition, other_than_ok, wait_pods
 from e2e.scenarios.targets import wait, wait_decided
 from e2e.scenarios.user_release import PODS, PORT, configure
@@ -80,7 +80,7 @@ def test_keda_scales_a_chart_while_the_operator_tunes_workers(cluster: KindClust
 def test_bad_release_undo_resize_and_leaving_lose_no_run(cluster: KindCluster, namespace: str, tmp_path: Path) -> None:
     operator.install(cluster)
     deploy, undo, _ = steps("release-and-roll-back.md", namespace)
-    agd, service = yaml.safe_load_all(blocks("README.md", "yaml")[0])
+    agd, service = yaml.safe_load_all(gated_manifest())
     agd["spec"]["gate"] |= SMALL_GATE
     agd["spec"]["tuning"] = {"intervalSeconds": 5, "replicas": {"max": 2}}
     (agent,) = agd["spec"]["template"]["spec"]["containers"]

@@ -18,7 +18,7 @@ from agentscaler_runtime.open_calls import WARM_UP_SECONDS
 from benchmarks.live import keda
 from e2e.scenarios.command_line import agentscaler
 from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.shell import blocks
+from e2e.scenarios.shell import gated_manifest
 from e2e.scenarios.steps import wait_ready
 from harness.kind import agents, operator, workload
 from harness.kind.cluster import PROMETHEUS_URL
@@ -36,7 +36,7 @@ STAND_IN = "keda"
 
 
 def service(node: str, image: str) -> list[dict[str, Any]]:
-    agd, exposed = yaml.safe_load_all(blocks("README.md", "yaml")[0].replace("assistant", node))
+    agd, exposed = yaml.safe_load_all(gated_manifest().replace("assistant", node))
     agd["spec"]["gate"] |= SMALL_GATE | {"providers": ["openai"]}
     pod = agd["spec"]["template"]["spec"]
     pod["terminationGracePeriodSeconds"] = 30  # so that the namespace can be deleted

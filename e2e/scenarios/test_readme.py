@@ -1,14 +1,13 @@
-"""The README's manifests and output match a real cluster."""
+"""The README's manifest with a gate, and its output, match a real cluster. `make e2e-tutorials` covers the other."""
 
 from __future__ import annotations
 
 from functools import partial
 from typing import TYPE_CHECKING
 
-import pytest
 import yaml
 
-from e2e.scenarios.shell import blocks
+from e2e.scenarios.shell import blocks, gated_manifest
 from e2e.scenarios.targets import wait
 from harness.administrator import is_true
 
@@ -16,9 +15,8 @@ if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
 
 
-@pytest.mark.parametrize("number", range(len(blocks("README.md", "yaml"))))
-def test_readme_manifest_becomes_ready_unchanged(installed: KindCluster, namespace: str, number: int) -> None:
-    manifest = blocks("README.md", "yaml")[number]
+def test_readme_manifest_becomes_ready_unchanged(installed: KindCluster, namespace: str) -> None:
+    manifest = gated_manifest()
     installed.kubectl("apply", f"--namespace={namespace}", "--filename=-", input=manifest)
     for document in yaml.safe_load_all(manifest):
         if document["kind"] == "AgentDeployment":
@@ -27,7 +25,7 @@ def test_readme_manifest_becomes_ready_unchanged(installed: KindCluster, namespa
 
 
 def test_kubectl_get_prints_what_the_readme_shows(installed: KindCluster, namespace: str) -> None:
-    installed.kubectl("apply", f"--namespace={namespace}", "--filename=-", input=blocks("README.md", "yaml")[0])
+    installed.kubectl("apply", f"--namespace={namespace}", "--filename=-", input=gated_manifest())
     expected = blocks("README.md", "text")[-1].split()[:-1]  # all but the age
 
     def matches() -> bool:

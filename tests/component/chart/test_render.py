@@ -381,7 +381,7 @@ def test_operator_loads_the_defaults_for_generated_objects(helm: Helm, tmp_path:
 
 
 def test_documented_values_label_everything_that_kube_prometheus_stack_selects(helm: Helm) -> None:
-    (text,) = (each for each in EXAMPLES.values() if "release: kube-prometheus-stack" in each)
+    (text,) = (each for each in EXAMPLES.values() if "release: kube-prometheus-stack" in each and "Rule" in each)
     selected = [each for each in helm.template(yaml.safe_load(text)) if each["apiVersion"].startswith("monitoring.")]
     assert sorted(each["kind"] for each in selected) == ["PodMonitor", "PodMonitor", "PrometheusRule"]
     assert {each["metadata"]["labels"].get("release") for each in selected} == {"kube-prometheus-stack"}

@@ -1,0 +1,59 @@
+"""The tutorials and the README still contain what `make e2e-tutorials` takes from them."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from e2e.tutorials import pages
+from tests.support import ROOT
+
+TUTORIALS = (pages.FIRST_TUTORIAL, pages.GATE_TUTORIAL)
+
+
+def test_tutorials_have_the_commands_after_which_the_scenario_checks_results() -> None:
+    first = pages.commands(pages.FIRST_TUTORIAL)
+    gate = pages.commands(pages.GATE_TUTORIAL)
+    assert first[0] == "make kind-up"
+    assert pages.STATUS in first
+    assert {pages.HISTORY, pages.EXPLAIN} <= set(gate)
+    assert gate[-1] == pages.KIND_DOWN
+
+
+@pytest.mark.parametrize("page", TUTORIALS)
+def test_each_file_is_saved_before_a_command_reads_it(page: str) -> None:
+    saved = set()
+    read = set()
+    for step in pages.steps(page):
+        if isinstance(step, pages.File):
+            saved.add(step.name)
+            continue
+        for name in re.findall(r"[\w/-]+\.yaml", step.text):
+            assert name in saved or (name.startswith("examples/") and (ROOT / name).exists()), step.text
+            read.add(name)
+    assert saved <= read
+    assert saved
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("page", TUTORIALS)
+def test_commands_are_valid_shell_without_placeholders(page: str) -> None:
+    script = "\n".join(pages.commands(page))
+    subprocess.run(["bash", "-n"], input=script, text=True, check=True)
+    assert not re.search(r"REGISTRY|PROMETHEUS_URL|--watch", script)
+
+
+def test_readme_installs_and_tests_the_chart_with_two_placeholders() -> None:
+    install, test = pages.helm_steps()
+    assert set(re.findall(r"\b[A-Z_]{4,}\b", install)) == {"REGISTRY", "PROMETHEUS_URL"}
+    assert test.startswith("helm test ")
+
+
+def test_first_manifest_of_the_readme_is_the_one_that_the_first_tutorial_applies() -> None:
+    shown = (ROOT / pages.README).read_text().partition("```yaml\n")[2].partition("```")[0]
+    files = {step.name: step.text for step in pages.steps(pages.FIRST_TUTORIAL) if isinstance(step, pages.File)}
+    assert yaml.safe_load(shown) == yaml.safe_load(files["agentdeployment.yaml"])
+    assert yaml.safe_load(shown)["spec"].keys() == {"scaleTargetRef", "objectives"}
