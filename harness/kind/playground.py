@@ -158,6 +158,7 @@ def _start() -> None:
             holder.wait()
         print(progress.read(), end="", flush=True)
     if holder.poll() is not None:
+        shutil.rmtree(DIRECTORY, ignore_errors=True)
         _fail("The cluster did not start.")
 
 
