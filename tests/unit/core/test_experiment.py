@@ -73,6 +73,8 @@ def test_a_miss_that_pods_do_not_cure_is_reported_and_then_stays_at_rest():
     assert {each.diagnosis for each in late} == {Diagnosis.DEGRADED}
     assert Reason.STEADY not in {each.reason for each in late}
     assert service.share(ConditionType.OBJECTIVE_UNREACHABLE, 1200) == 1
+    (unreachable,) = (each for each in late[-1].conditions if each.type is ConditionType.OBJECTIVE_UNREACHABLE)
+    assert unreachable.message.startswith("The operator added pods, and the latency objective was still missed")
 
 
 @pytest.mark.parametrize(("seconds", "is_tested"), [(20, False), (240, True)])

@@ -2,9 +2,12 @@
 
 import pytest
 
+from agentscaler.inject.first_limit import throttling_warning
+from agentscaler.inject.gate_patch import gate_patch
 from agentscaler.sidecar.running import args_of
 from tests.support.inject.filter import WEB, injected, run
 from tests.support.inject.manifests import CHART, agent_deployment
+from tests.support.sidecar.adopted import adopting, deployment
 
 
 def first_limit(manifests: str) -> int | None:
@@ -44,3 +47,11 @@ def test_gate_without_an_inbound_proxy_has_no_limit_to_report() -> None:
     manifests = CHART + agent_deployment("gate: {inbound: false, providers: [openai]}")
     assert first_limit(manifests) is None
     assert "concurrent runs" not in run(manifests).stderr
+
+
+@pytest.mark.parametrize(("mode", "limit"), [("Auto", 64), ("Recommend", None)])
+def test_patch_has_the_same_limit_and_warning(mode: str, limit: int | None) -> None:
+    record = adopting(tuning={"workers": {"mode": mode}})
+    changes = gate_patch(record, deployment(), "gate:1")["spec"]["template"]["spec"]
+    assert args_of(changes).workers == limit
+    assert (throttling_warning(changes, record) is None) == (limit is not None)
