@@ -10,6 +10,7 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import AsyncExitStack, suppress
+from itertools import product
 from logging.handlers import BufferingHandler
 from pathlib import Path
 
@@ -335,6 +336,41 @@ async def waves(stage):
     return {"failed": stage.failed, "sent": sent, "beside": beside[1], "alone": alone}
 
 
+async def unlucky_prompt(stage):
+    async def answer(_, prompt):
+        failures = 11 if prompt == "unlucky" else int(prompt) % 2
+        return 500 if stage.received[prompt] <= failures else await asyncio.sleep(1, 200)
+
+    await stage.start(answer)
+    await asyncio.gather(*(stage.run(str(n), n) for n in range(80)), stage.run("unlucky", 25))
+    return stage.failed
+
+
+async def bad_prompts(stage):
+    """Count how often a prompt that always fails is sent, by its status, the other traffic and its client."""
+
+    async def answer(_, prompt):
+        if prompt.startswith("bad"):
+            return int(prompt.split()[1])
+        return 500 if prompt.startswith("cured") and stage.received[prompt] == 1 else await asyncio.sleep(0.1, 200)
+
+    async def traffic(gap_seconds):
+        while True:
+            await stage.call("good")
+            await asyncio.sleep(gap_seconds)
+
+    await stage.start(answer)
+    clients = {"numbered": {}, "unnumbered": {"x-stainless-retry-count": ""}}
+    for status, gap_seconds, client in product((500, 502, 503, 529), (0.3, 6), clients):
+        prompt = f"bad {status} {gap_seconds} {client}"
+        others = asyncio.create_task(traffic(gap_seconds))
+        await stage.call(f"cured before {prompt}", retries=2)
+        await stage.call(prompt, retries=2, headers=clients[client])
+        await asyncio.gather(*(stage.call("good") for _ in range(10)))  # the breaker forgets this failure
+        others.cancel()
+    return {prompt: count for prompt, count in stage.received.items() if prompt.startswith("bad")}
+
+
 async def uncounted_retries(stage):
     async def answer(*_):
         return await asyncio.sleep(0.1, 502 if stage.now < 20 else 200)
@@ -360,5 +396,6 @@ if __name__ == "__main__":
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
     scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage, waves, uncounted_retries)
+    scenes += (unlucky_prompt, bad_prompts)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -122,6 +122,7 @@ def test_a_held_call_is_not_sent_with_too_little_of_its_timeout_left(seen):
         ("stateful", "not_repeatable"),
         ("short_hold", "half_of_timeout"),
         ("late", "too_late"),
+        ("bad_prompts", "fails_alone"),
         ("dropped", "max_hold_header"),
         ("other_model", "other_model_works"),
     ],
@@ -149,6 +150,15 @@ def test_a_prompt_that_always_fails_still_fails_soon(seen):
     assert seen["partial_outage"]["sent"] == 3, "without a sign of an outage, only the SDK repeats it"
     assert seen["partial_outage"]["alone"] < 15
     assert seen["partial_outage"]["beside"] < 40
+
+
+def test_a_prompt_that_always_fails_is_sent_at_most_9_times_with_the_retries_of_its_client(seen):
+    assert len(seen["bad_prompts"]) == 16
+    assert {prompt: sent for prompt, sent in seen["bad_prompts"].items() if sent > 9} == {}
+
+
+def test_a_prompt_gets_more_attempts_while_half_of_the_others_need_a_retry_too(seen):
+    assert seen["unlucky_prompt"] == []
 
 
 def test_waves_of_502_fail_no_run_although_the_breaker_opens_late(seen):

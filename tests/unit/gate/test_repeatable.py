@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from agentscaler.gate.egress.harmless_tools import MAX_LIST_BYTES, MAX_LISTS
 from agentscaler.gate.egress.repeatable import is_repeatable
 from agentscaler_runtime.target import Target
 
@@ -72,3 +73,66 @@ def test_a_call_of_a_model_is_repeated_under_any_prefix(path, members):
 def test_any_other_call_is_sent_once(path, members):
     assert not repeats(path, members)
     assert repeats(path, {}, "GET")
+
+
+FUNCTION = {"type": "function", "name": "order", "parameters": {"properties": {"tools": {"type": "array"}}}}
+MCP = {"server_label": "crm", "type": "mcp"}
+INTERPRETER = {"type": "code_interpreter", "container": {"type": "auto"}}
+NETWORK = {"type": "container_auto", "network_policy": {"type": "allowlist", "allowed_domains": ["crm.example"]}}
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        {"tools": []},
+        {"tools": None, "container": None, "mcp_servers": []},
+        {"tools": [FUNCTION, {"type": "custom"}, {"type": "web_search_preview_2025_03_11"}]},
+        {"tools": [{"type": "namespace", "tools": [FUNCTION]}], "previous_response_id": "resp_1"},
+        {"tools": [{"name": "größe", "input_schema": {}}, {"type": "text_editor_20250728", "name": "edit"}]},
+        {"tools": [{"functionDeclarations": [FUNCTION], "mcpServers": None}, {"google_search": {}}]},
+        {"tools": {"function_declarations": [FUNCTION]}},
+        {"toolConfig": {"tools": [{"toolSpec": {"name": "order"}}, {"cachePoint": {"type": "default"}}]}},
+        {"tools": [INTERPRETER, {"type": "shell", "environment": {"type": "container_auto"}}]},
+        {"tools": [{"type": "code_execution_20260521", "name": "code_execution"}, {"codeExecution": {}}]},
+        {"tools": [{"type": "shell"}, {"type": "shell", "environment": {"type": "local"}}], "container_id": "c"},
+        {"input": json.dumps({"tools": [MCP], "container": "c"})},
+        {"metadata": {"environment": "production", "thread": "main"}},
+    ],
+)
+def test_a_call_whose_tools_are_known_to_be_harmless_is_repeated(members):
+    assert repeats("/v1/responses", INPUT | members)
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        {"tools": [FUNCTION, {"type": "send_mail_20300101", "name": "mail"}]},
+        {"tools": [{"sendMail": {}}]},
+        {"tools": ["mail"]},
+        {"tools": [FUNCTION, MCP]},
+        {"tools": [{"type": "namespace", "tools": [MCP]}]},
+        {"input": [{"type": "additional_tools", "tools": [FUNCTION]}, {"type": "additional_tools", "tools": [MCP]}]},
+        {"tools": [{"functionDeclarations": [FUNCTION], "mcpServers": [{"name": "crm"}]}]},
+        {"toolConfig": {"tools": [{"systemTool": {"name": "mail"}}]}},
+        {"mcp_servers": [{"name": "crm"}]},
+        {"container": "container_1"},
+        {"container": {"skills": [], "id": "container_1"}},
+        {"environment": "env_1"},
+        {"thread": {"type": "continue", "previous_message_id": "msg_1"}},
+        {"tools": [{"container": "cntr_1", "type": "code_interpreter"}]},
+        {"tools": [{"type": "shell", "environment": {"container_id": "cntr_1", "type": "container_reference"}}]},
+        {"tools": [{"type": "shell", "environment": NETWORK}]},
+        {"tools": [INTERPRETER], "previous_response_id": "resp_1"},
+        {"tools": [INTERPRETER], "input": [{"type": "code_interpreter_call", "container_id": "cntr_1"}]},
+    ],
+)
+def test_a_call_that_can_reach_an_unknown_tool_or_an_existing_sandbox_is_sent_once(members):
+    assert not repeats("/v1/responses", INPUT | members)
+
+
+def test_a_call_whose_tools_cannot_be_examined_is_sent_once():
+    assert repeats("/v1/responses", INPUT | {"input": [{"tools": []}] * MAX_LISTS})
+    assert not repeats("/v1/responses", INPUT | {"input": [{"tools": []}] * (MAX_LISTS + 1)})
+    assert not repeats("/v1/responses", INPUT | {"tools": [FUNCTION | {"description": "a" * MAX_LIST_BYTES}]})
+    for body in (b'{"tools": [{"type": "function"', b'{"tools": ' + b"[" * 100_000):
+        assert not is_repeatable("POST", "/own/v1/chat/completions", "m", body)

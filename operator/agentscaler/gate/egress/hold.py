@@ -23,6 +23,7 @@ from cachetools import LRUCache, TTLCache
 from agentscaler.gate.egress.body import Body
 from agentscaler.gate.egress.call_timeout import SDK_READ_SECONDS, CallTimeout
 from agentscaler.gate.egress.early_failure import EarlyFailures
+from agentscaler.gate.egress.failing_prompts import Cures, FailingPrompts
 from agentscaler.gate.egress.hold_end import HoldEnd, HoldEndLog
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
 from agentscaler.gate.egress.repeatable import is_repeatable
@@ -87,6 +88,7 @@ class _Health:
     is_silent: bool = False
     answer_seconds: float = 0.0
     cured_at: float = -math.inf
+    cures: Cures = field(default_factory=Cures)
 
 
 @dataclass(slots=True)
@@ -127,6 +129,7 @@ class Holds:
         """The calls that have failed, by their identity and the number of the SDK's next retry."""
         self.suspects: TTLCache[Hashable, None] = TTLCache(2_000, 60)
         """The identities of the calls that have got a 500 or 502."""
+        self.failing_prompts = FailingPrompts()
         self._targets: LRUCache[Route, _Health] = LRUCache(MAX_ROUTES)
 
     def applies(self, provider: str, operation: Operation) -> bool:
@@ -275,6 +278,8 @@ class Hold:
         if self._holds.suspects and (identity := self._identity()) in self._holds.suspects:
             self._holds.suspects.pop(identity, None)
             health.cured_at = now
+        prompts = self._holds.failing_prompts  # usually empty, which saves the identity's pass over the body
+        health.cures.succeeded(had_failed=bool(prompts) and prompts.succeeded(self._identity()))
         if self.applies:
             self._kind.succeeded(now, self._throttled)
 
@@ -303,6 +308,8 @@ class Hold:
         self.call.fails_with_others |= self._route.failed_calls > 1 and self._route.calls > 1
         if status in _AMBIGUOUS and self.is_repeatable:
             self._holds.suspects[self._identity()] = None
+        if status not in (None, 429) and self.is_repeatable and not self._was_open:
+            self._holds.failing_prompts.failed(self._identity(), now)
         self._status, self._failed_at = status, now
         turn.failures += 1
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
@@ -363,7 +370,14 @@ class Hold:
             return HoldEnd.NOT_REPEATABLE
         if delay_seconds == math.inf:
             return HoldEnd.RETRY_FORBIDDEN
-        return HoldEnd.FAILS_ALONE if self._overtaken >= MAX_OVERTAKEN else None
+        return HoldEnd.FAILS_ALONE if self._fails_alone(status) else None
+
+    def _fails_alone(self, status: int | None) -> bool:
+        if self._overtaken >= MAX_OVERTAKEN:
+            return True
+        if status in (None, 429) or self._holds.is_open(self._route) or self.health.cures.are_common:
+            return False  # the failure is not about the prompt
+        return self._holds.failing_prompts.fails_alone(self._identity(), self._route.worked_at)
 
     def _next_step(self) -> _Step:
         now, call, is_open = time.monotonic(), self.call, self._holds.is_open(self._route)

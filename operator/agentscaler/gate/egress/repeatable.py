@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from agentscaler.gate.egress.harmless_tools import has_only_harmless_tools
 from agentscaler_runtime.target import top_level_field
 
 _MODEL_PATH: Final = re.compile(
@@ -24,10 +25,10 @@ _PROMPT_WITHOUT_MODEL: Final = re.compile(rb'"(inputs|sampling_params)"\s*:|"pro
 """Servers with a single model, such as TGI and SGLang, and OpenAI's stored prompts."""
 _STATEFUL_PATH: Final = re.compile(r"./((agents|assistants|chats|conversations|sessions|threads)/[^/]+|async)/")
 _STATEFUL_FIELD: Final = re.compile(
-    rb'"background"\s*:\s*true|"(conversation|(conversation|chat|thread)(_id|Id))"\s*:\s*["{]'
+    rb'"background"\s*:\s*true|"(conversation|thread|(conversation|chat|thread)(_id|Id))"\s*:\s*["{]'
+    rb'|"(container|environment)"\s*:\s*["{]|"(mcp_servers|mcpServers)"\s*:\s*(\[\s*)?["{]'
 )
-_REMOTE_TOOL: Final = re.compile(rb'"type"\s*:\s*"mcp(_server)?"|"mcp_servers"\s*:\s*\[\s*\{|"container"\s*:\s*"')
-"""An MCP server or a kept container. The provider may have acted on it before the model's next turn fails."""
+"""State that the provider keeps, a sandbox, or remote tools that are not listed among the tools."""
 
 
 def is_repeatable(method: str, path: str, model: str, body: bytes | bytearray) -> bool:
@@ -40,4 +41,4 @@ def is_repeatable(method: str, path: str, model: str, body: bytes | bytearray) -
     )
     if not is_known or _STATEFUL_PATH.search(path):
         return False
-    return not (top_level_field(_STATEFUL_FIELD, body) or _REMOTE_TOOL.search(body))
+    return not top_level_field(_STATEFUL_FIELD, body) and has_only_harmless_tools(body)

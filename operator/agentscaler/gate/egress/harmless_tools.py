@@ -1,0 +1,93 @@
+"""The tools with which a model call changes nothing while the provider serves it. No I/O.
+
+A provider can run a tool before the model's next turn fails, so a second attempt would run it again. Providers keep
+adding tools. A tool is therefore harmless only if its kind is listed here.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from typing import Final
+
+MAX_LIST_BYTES: Final = 2**20
+"""The longest list of tools that is examined. Parsing takes several times this much of the sidecar's memory."""
+MAX_LISTS: Final = 64
+"""The most lists of tools in one call that are examined. Each tool search of a conversation adds one."""
+
+_RUN_BY_CLIENT: Final = frozenset(
+    {
+        *("function", "custom", "functiondeclarations", "toolspec"),
+        *("applypatch", "bash", "localshell", "memory", "texteditor", "wait"),
+        *("browsertoolset", "computer", "computertoolset", "computeruse", "computerusepreview"),
+    }
+)
+"""The model only asks for these in its response. Like all kinds, they lack case, underscores and version dates."""
+_READ_ONLY: Final = frozenset(
+    {
+        *("websearch", "websearchpreview", "webfetch", "urlcontext", "filesearch", "retrieval", "videoread"),
+        *("googlesearch", "googlesearchretrieval", "googlemaps", "enterprisewebsearch"),
+        *("exaaisearch", "parallelaisearch", "xsearch"),
+        *("toolsearch", "toolsearchtoolbm25", "toolsearchtoolregex", "programmatictoolcalling"),
+        *("advisor", "cachepoint", "clock", "imagegeneration"),
+    }
+)
+"""The provider runs these, but they only read or compute."""
+_SANDBOXES: Final = frozenset({"codeexecution", "codeinterpreter", "shell"})
+"""These run code, which is harmless only in a new sandbox without a network."""
+_LIST: Final = re.compile(rb'"tools"\s*:\s*(?=[\[{])')
+"""Matches at any depth, because Bedrock nests its tools and OpenAI's input can add some. It matches in no string."""
+_EARLIER_SANDBOX: Final = re.compile(rb'"(container_id|previous_response_id|previous_interaction_id)"\s*:\s*"')
+"""A provider can reuse the sandbox of an earlier turn, although the tool asks for an automatic one."""
+_SPELLING: Final = re.compile(r"_\d{4}_?\d\d_?\d\d$|_")
+_DECODER: Final = json.JSONDecoder()
+
+
+def has_only_harmless_tools(body: bytes | bytearray) -> bool:
+    """Return whether all tools of a JSON request are known to be harmless. Tools that cannot be read are not."""
+    position = 0
+    for _ in range(MAX_LISTS + 1):
+        found = _LIST.search(body, position)
+        if found is None:
+            return True
+        text = body[found.end() : found.end() + MAX_LIST_BYTES].decode("latin-1")  # one character for each byte
+        try:
+            tools, length = _DECODER.raw_decode(text)
+            if not _are_harmless(tools, body):
+                return False
+        except (ValueError, RecursionError):
+            return False
+        position = found.end() + length
+    return False
+
+
+def _are_harmless(tools: object, body: bytes | bytearray) -> bool:
+    match tools:
+        case list():
+            return all(_are_harmless(each, body) for each in tools)
+        case {"type": "namespace", "tools": members}:
+            return _are_harmless(members, body)
+        case {"type": str(kind)}:
+            return _is_harmless(kind, tools, body)
+        case {"name": str()}:  # a function of Anthropic or Cohere
+            return True
+        case dict():  # Gemini and Bedrock name each kind in a key
+            return all(_is_harmless(kind, options, body) for kind, options in tools.items() if options is not None)
+    return False
+
+
+def _is_harmless(name: str, options: object, body: bytes | bytearray) -> bool:
+    kind = _SPELLING.sub("", name).lower()
+    if kind not in _SANDBOXES:
+        return kind in _RUN_BY_CLIENT or kind in _READ_ONLY
+    place = (options.get("container") or options.get("environment")) if isinstance(options, dict) else None
+    match place:
+        case {"type": "local"}:
+            return True
+        case None if kind == "shell":  # the client runs it
+            return True
+        case {"network_policy": {"type": policy}} if policy != "disabled":
+            return False
+        case None | {"type": "auto" | "container_auto"}:
+            return _EARLIER_SANDBOX.search(body) is None
+    return False
