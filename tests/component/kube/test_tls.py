@@ -1,4 +1,4 @@
-"""Requests and watches accept the certificates that kubectl accepts, and no others."""
+"""Requests, watches, port-forwards and queries accept the certificates that kubectl accepts, and no others."""
 
 from __future__ import annotations
 
@@ -14,10 +14,14 @@ from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 from kubernetes import client
 
+from agentscaler.cli.common import port_forward
 from agentscaler.kube.client.connection import Connection, Request
 from agentscaler.kube.client.errors import Unavailable
-from agentscaler.kube.client.tls import verify_like_kubectl
 from agentscaler.kube.watch.kopf_handlers import login
+from agentscaler.signals.client.errors import Unreachable
+from agentscaler.signals.client.prometheus import PrometheusClient
+from agentscaler.signals.client.servers import Server
+from agentscaler.tls import verify_like_kubectl
 
 AUTHORITY = "basicConstraints=critical,CA:TRUE"
 CERTIFICATES = {
@@ -56,6 +60,16 @@ async def as_watch(configuration: client.Configuration) -> object:
         return await response.json()
 
 
+async def as_port_forward(configuration: client.Configuration) -> None:
+    with client.ApiClient(configuration) as connected:
+        await asyncio.to_thread(port_forward.get, connected, "default", "operator", 8080, "/")
+
+
+async def as_query(configuration: client.Configuration) -> object:
+    with closing(PrometheusClient(Server("main", configuration.host, ca_file=configuration.ssl_ca_cert))) as prometheus:
+        return (await asyncio.to_thread(prometheus.instant, "up", 0)).result
+
+
 @pytest.mark.parametrize(
     ("served", "trusted", "is_accepted"),
     [
@@ -67,7 +81,11 @@ async def as_watch(configuration: client.Configuration) -> object:
     ],
 )
 async def test_certificate(files: Path, served: str, trusted: str | None, is_accepted: bool) -> None:
-    async def respond(_: web.BaseRequest) -> web.Response:
+    async def respond(request: web.BaseRequest) -> web.Response:
+        if request.path.endswith("/portforward"):
+            return web.json_response({"message": "the pod is gone"}, status=404)
+        if request.path.endswith("/query"):
+            return web.json_response({"status": "success", "data": {"resultType": "vector", "result": []}})
         return web.json_response({"major": "1"})
 
     context, server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), RawTestServer(respond)
@@ -76,12 +94,15 @@ async def test_certificate(files: Path, served: str, trusted: str | None, is_acc
     configuration = client.Configuration(host=f"https://127.0.0.1:{server.port}", proxy="")
     configuration.ssl_ca_cert = trusted and str(files / f"{trusted}.crt")
     async with server:
-        for read in (as_request, as_watch):
+        for read, result in ((as_request, {"major": "1"}), (as_watch, {"major": "1"}), (as_query, [])):
             if is_accepted:
-                assert await read(configuration) == {"major": "1"}
+                assert await read(configuration) == result
             else:
-                with pytest.raises((Unavailable, aiohttp.ClientError), match="CERTIFICATE_VERIFY_FAILED"):
+                with pytest.raises((Unavailable, aiohttp.ClientError, Unreachable), match="CERTIFICATE_VERIFY_FAILED"):
                     await read(configuration)
+        why = "the pod is gone" if is_accepted else "CERTIFICATE_VERIFY_FAILED"
+        with pytest.raises(port_forward.NotForwardedError, match=why):
+            await as_port_forward(configuration)
 
 
 def test_strict_default_of_newer_pythons_is_cleared() -> None:

@@ -4,19 +4,34 @@ from __future__ import annotations
 
 import http.client
 import json
+import ssl
 from typing import Any, Final
 
 import websocket
 from kubernetes import client
-from kubernetes.stream import portforward
+from kubernetes.stream import portforward, ws_client
 
 from agentscaler.kube.client.paths import Access
+from agentscaler.tls import verify_like_kubectl
 
 SECONDS: Final = 5.0
 
 
 class NotForwardedError(Exception):
     """The pod did not respond. The message says why."""
+
+
+class _WebSocket(websocket.WebSocket):
+    """Verifies the API server as all other requests do. `sslopt` has the options of the official client."""
+
+    def __init__(self, sslopt: dict[str, Any], **options: Any) -> None:
+        if sslopt["cert_reqs"] == ssl.CERT_REQUIRED:
+            context = verify_like_kubectl(ssl.create_default_context(cafile=sslopt["ca_certs"]))
+            context.check_hostname = bool(sslopt.get("check_hostname", True))
+            if "certfile" in sslopt:
+                context.load_cert_chain(sslopt["certfile"], sslopt.get("keyfile"))
+            sslopt = {**sslopt, "context": context}
+        super().__init__(sslopt=sslopt, **options)
 
 
 def get(connected: client.ApiClient, namespace: str, pod: str, port: int, path: str) -> tuple[int, Any]:
@@ -33,6 +48,7 @@ def get(connected: client.ApiClient, namespace: str, pod: str, port: int, path: 
         NotForwardedError: The pod is unreachable or did not respond in time.
     """
     websocket.setdefaulttimeout(SECONDS)  # the official client has no other way to set one
+    ws_client.WebSocket = _WebSocket  # type: ignore[attr-defined, assignment]  # nor to pass a TLS context
     try:
         tunnel = portforward(
             client.CoreV1Api(connected).connect_get_namespaced_pod_portforward, pod, namespace, ports=str(port)

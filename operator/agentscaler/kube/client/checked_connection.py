@@ -12,11 +12,10 @@ from contextlib import contextmanager
 from typing import Any
 
 import urllib3
-from urllib3.connection import HTTPConnection, HTTPSConnection
+from urllib3.connection import HTTPConnection
 from urllib3.connectionpool import HTTPConnectionPool, HTTPSConnectionPool
-from urllib3.util import create_urllib3_context, resolve_cert_reqs
 
-from agentscaler.kube.client.tls import verify_like_kubectl
+from agentscaler.tls import SecureConnection
 
 _sending = threading.local()
 
@@ -49,13 +48,8 @@ class _Plain(_Checked, HTTPConnection):
     pass
 
 
-class _Secure(_Checked, HTTPSConnection):
-    def connect(self) -> None:
-        # urllib3 loads the certificate files into the context, so threads cannot share one.
-        self.ssl_context = verify_like_kubectl(create_urllib3_context(cert_reqs=resolve_cert_reqs(self.cert_reqs)))
-        if not (self.ca_certs or self.ca_cert_data):
-            self.ssl_context.load_default_certs()
-        super().connect()
+class _Secure(_Checked, SecureConnection):
+    pass
 
 
 class _PlainPool(HTTPConnectionPool):

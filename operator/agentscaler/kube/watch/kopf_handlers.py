@@ -21,9 +21,9 @@ from kubernetes.client.rest import is_socks_proxy_url
 from kubernetes.config import ConfigException
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
-from agentscaler.kube.client.tls import verify_like_kubectl
 from agentscaler.kube.watch.kopf_session import MIN_PAGE_OBJECTS, Session
 from agentscaler.kube.watch.store import Store
+from agentscaler.tls import verify_like_kubectl
 
 LOGIN_SECONDS: Final = 300
 """How often credentials are reloaded. Token files are rotated long before they expire."""

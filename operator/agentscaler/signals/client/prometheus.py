@@ -17,6 +17,8 @@ from typing import Any, Final
 import requests
 from prometheus_api_client import PrometheusConnect
 from pydantic_core import from_json
+from requests.adapters import HTTPAdapter
+from urllib3.connection import HTTPSConnection
 from urllib3.exceptions import HTTPError, ReadTimeoutError
 from urllib3.util import Retry
 
@@ -31,6 +33,7 @@ from agentscaler.signals.client.errors import (
     Unreachable,
 )
 from agentscaler.signals.client.servers import Server
+from agentscaler.tls import SecureConnection
 
 CHUNK_BYTES: Final = 256 * 1024
 CONNECT_SECONDS: Final = 3.0
@@ -80,12 +83,14 @@ class PrometheusClient:
         self._api = PrometheusConnect(
             server.url.rstrip("/"),
             headers=dict(server.headers),
-            retry=Retry(total=0, redirect=False),
             auth=Credentials(server),
             session=self._session,
             timeout=server.timeout_seconds,
             method="POST",
         )
+        self._session.mount(
+            self._api.url, _Adapter(max_retries=Retry(total=0, redirect=False))
+        )  # replaces the library's
 
     def instant(self, promql: str, at: float, timeout_seconds: float | None = None) -> QueryResponse:
         """Evaluate a query at one time.
@@ -128,6 +133,15 @@ class _Checked(requests.Response):
 
     def json(self, **_: Any) -> Any:
         return self._envelope
+
+
+class _Adapter(HTTPAdapter):
+    """Accepts the CA certificates that curl and Prometheus's own clients accept."""
+
+    def cert_verify(self, conn: Any, url: str, verify: Any, cert: Any) -> None:
+        super().cert_verify(conn, url, verify, cert)  # type: ignore[no-untyped-call]  # theirs
+        if conn.ConnectionCls is HTTPSConnection:  # a pool for a SOCKS proxy keeps its own
+            conn.ConnectionCls = SecureConnection
 
 
 class _Session(requests.Session):
