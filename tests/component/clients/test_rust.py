@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import subprocess
 from pathlib import Path
 
@@ -15,13 +16,23 @@ pytestmark = pytest.mark.sends_requests
 
 LIBRARY = ROOT / "clients/rust"
 AGENT = ROOT / "e2e/agents/rust"
+CHECKED_CLIPPY = 95
+"""The minor version of the newest clippy that the library is known to pass. Each release adds lints."""
 
 
-def cargo(home: Path, *command: str) -> None:
+def cargo(home: Path, *command: str) -> str:
     assert not (lacking := rust.lacking()), lacking
     env = {**os.environ, **rust.environment(tools.cache_directory())}
     done = subprocess.run([rust.cargo(), *command], cwd=home, env=env, capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+def lint_level(clippy_version: str) -> tuple[str, str]:
+    """Return the options of clippy. A newer one only warns, so that an update of a runner fails no build."""
+    minor = re.search(r"clippy 0\.1\.(\d+)", clippy_version)
+    assert minor is not None, clippy_version
+    return ("--deny", "warnings") if int(minor[1]) <= CHECKED_CLIPPY else ("--cap-lints", "warn")
 
 
 @pytest.mark.full
@@ -29,7 +40,8 @@ def test_library_passes_clippy_and_its_tests() -> None:
     sources = rust.sources(
         ROOT, ("clients/rust", "clients/testdata", "docs/tuning.schema.json"), tools.cache_directory()
     )
-    cargo(sources / "clients/rust", "clippy", "--release", "--locked", "--all-targets", "--", "--deny", "warnings")
+    level = lint_level(cargo(LIBRARY, "clippy", "--version"))
+    cargo(sources / "clients/rust", "clippy", "--release", "--locked", "--all-targets", "--", *level)
     cargo(sources / "clients/rust", "test", "--release", "--locked")
 
 
