@@ -25,6 +25,8 @@ class Case:
     variables: dict[str, str] = field(default_factory=dict)
     arguments: tuple[str, ...] = ()
     has_gauge: bool = False
+    is_native: bool = False
+    """Whether Prometheus scrapes native histograms."""
     sees_429: bool = True
     counts_probes: bool = False
     metric: str = ""
@@ -103,6 +105,9 @@ CASES = {
     ),
     "go": Case("go", "promhttp", (0.5, 1), ("Set Buckets: []float64{3, 7.5, 15, 30, 60, 120}",), has_gauge=True),
     "go-fixed": Case("go", "promhttp", (0, 3), options={"Buckets": BUCKETS}, has_gauge=True),
+    "go-native": Case(
+        "go", "promhttp", (0.55, 0.75), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
+    ),
     "spring": Case(
         "spring",
         "micrometer",

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import time
+from collections.abc import Callable
 from contextlib import ExitStack
 from itertools import count, cycle
 from pathlib import Path
@@ -28,7 +29,7 @@ from tests.support.process.process import running
 
 NAMESPACE = "default"
 START_SECONDS = 600.0
-LOAD_SECONDS = 150.0
+LOAD_SECONDS = 160.0
 """The load lasts longer than the window of ratios and quantiles."""
 RUN_RATE, PROBE_RATE = 2.0, 1.0
 SUCCESS_SECONDS, FAILURE_SECONDS = 0.6, 3.1
@@ -36,10 +37,13 @@ RUNS = [*[("200", SUCCESS_SECONDS)] * 7, *((status, FAILURE_SECONDS) for status 
 """The status and duration of ten runs. A status that is no number raises an exception that no handler catches."""
 MEAN_SECONDS = sum(seconds for _, seconds in RUNS) / len(RUNS)
 
+Results = dict[str, tuple[dict, dict]]
+"""The status of each service, and the signals of its last decision under load."""
+
 
 def create_deployment(cluster: ControlPlane, name: str) -> str:
     """Return the name of the Deployment's pod."""
-    container = {"name": "agent", "image": "agent:1", "resources": {"limits": {"memory": "4Gi"}}}
+    container = {"name": "agent", "image": "agent:1", "resources": {"limits": {"memory": "1Gi"}}}
     template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}}
     spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
     metadata = {"name": name, "namespace": NAMESPACE}
@@ -62,13 +66,19 @@ def bare_manifest(name: str) -> dict[str, Any]:
 
 def prometheus_for(cases: dict[str, Case], pods: dict[str, str], ports: dict[str, int]) -> Prometheus:
     """Return a server that scrapes the services, and that keeps the dots in the names of pushed metrics."""
-    targets = [
-        (f"127.0.0.1:{ports[name]}", {"namespace": NAMESPACE, "pod": pods[name]})
+    prometheus = Prometheus(program="prometheus", extra_flags=["--web.enable-otlp-receiver"])
+    configuration = yaml.safe_load(prometheus.config.read_text())
+    configuration["scrape_configs"] = [
+        {
+            "job_name": name,
+            "scrape_native_histograms": case.is_native,
+            "static_configs": [
+                {"targets": [f"127.0.0.1:{ports[name]}"], "labels": {"namespace": NAMESPACE, "pod": pods[name]}}
+            ],
+        }
         for name, case in cases.items()
         if not case.options.get("push")
     ]
-    prometheus = Prometheus(static_targets=targets, program="prometheus", extra_flags=["--web.enable-otlp-receiver"])
-    configuration = yaml.safe_load(prometheus.config.read_text())
     configuration["otlp"] = {
         "translation_strategy": "NoUTF8EscapingWithSuffixes",
         "promote_resource_attributes": ["namespace", "pod"],
@@ -92,8 +102,8 @@ def service(case: Case, command: Command, pod: str, port: int, *, prometheus: Pr
     return Process([*command, *case.arguments], log, env=variables | case.variables)
 
 
-async def send_load(ports: list[int]) -> float:
-    """Send runs and probes at constant rates. Return the Unix time at which the last ones were sent."""
+async def under_load(ports: list[int], read: Callable[[], Results]) -> Results:
+    """Send runs and probes at constant rates, and read the results before the load ends."""
 
     async def send(method: str, url: str) -> None:
         async with session.request(method, url) as response:
@@ -101,8 +111,6 @@ async def send_load(ports: list[int]) -> float:
 
     async def repeat(rate: float, method: str, paths: list[str]) -> None:
         for number, path in zip(count(), cycle(paths)):
-            if number / rate > LOAD_SECONDS:
-                return
             await asyncio.sleep(start + number / rate - time.time())
             for port in ports:
                 tasks.create_task(send(method, f"http://127.0.0.1:{port}{path}"))
@@ -110,14 +118,19 @@ async def send_load(ports: list[int]) -> float:
     start = time.time()
     connector = aiohttp.TCPConnector(limit=0, force_close=True)
     async with aiohttp.ClientSession(connector=connector) as session, asyncio.TaskGroup() as tasks:
-        tasks.create_task(repeat(RUN_RATE, "POST", [f"/run?status={status}&seconds={took}" for status, took in RUNS]))
-        tasks.create_task(repeat(PROBE_RATE, "GET", ["/health"]))
-    return start + LOAD_SECONDS
+        runs = [f"/run?status={status}&seconds={seconds}" for status, seconds in RUNS]
+        loads = [
+            tasks.create_task(each) for each in (repeat(RUN_RATE, "POST", runs), repeat(PROBE_RATE, "GET", ["/health"]))
+        ]
+        await asyncio.sleep(LOAD_SECONDS)
+        results = await asyncio.to_thread(read)
+        for load in loads:
+            load.cancel()
+    return results
 
 
 @pytest.fixture(scope="module")
-def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> dict[str, tuple[dict, dict]]:
-    """The status of each service, and the signals of its last decision under load."""
+def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Results:
     directory = tmp_path_factory.mktemp("exporters")
     cases = {name: case for name, case in CASES.items() if any(f"[{name}]" in x.name for x in request.session.items)}
     commands = {name: PROGRAMS[name](directory / name) for name in {case.program for case in cases.values()}}
@@ -132,20 +145,21 @@ def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
             process = service(case, commands[case.program], pods[name], ports[name], prometheus=prometheus, log=log)
             stack.callback(process.stop)
             process.start_serving(f"http://127.0.0.1:{ports[name]}/health", name, START_SECONDS)
+        scraped = sum(not case.options.get("push") for case in cases.values())
+        wait_until(lambda: len(prometheus.query("up == 1")) == scraped, START_SECONDS, "a scrape of every service")
         operator = stack.enter_context(running(directory, cluster.kubeconfig, prometheus=prometheus.url))
         cluster.apply([bare_manifest(name) for name in cases])
-        ended_at = asyncio.run(send_load(list(ports.values())))
 
         def result(name: str) -> tuple[dict, dict]:
             records = operator.get(f"/records?namespace={NAMESPACE}&name={name}").json()["records"]
-            last = max((each for each in records if each["now"] <= ended_at), key=lambda each: each["now"])
+            last = max(records, key=lambda each: each["now"])
             return cluster.get(AGENT_DEPLOYMENTS.path(NAMESPACE, name))["status"], last["observation"]["signals"]
 
-        return {name: result(name) for name in cases}
+        return asyncio.run(under_load(list(ports.values()), lambda: {name: result(name) for name in cases}))
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_exporter(results: dict[str, tuple[dict, dict]], name: str) -> None:
+def test_exporter(results: Results, name: str) -> None:
     case = CASES[name]
     status, signals = results[name]
     metrics = status["metrics"]

@@ -99,6 +99,10 @@ async def readings(url: str, preset: str) -> dict[str, object]:
     in_flight = await signals.pods_in_flight("main", preset, "fleet", preset, NOW)
     found |= {f"runs {pod}": runs for pod, runs in in_flight.items()}
     found["names"] = repr(sorted(await signals.agent_names(named, NOW)))
+    inventory = await signals.inventory(listed, NOW)
+    label_sets = {name: sorted(sorted(each.items()) for each in sets) for name, sets in inventory.series.items()}
+    found["inventory"] = repr([sorted(each.items()) for each in (label_sets, inventory.highest_bounds)])
+    found["selections"] = repr(await signals.selections(listed, {"inFlight": gauge("up", ("job", "other"))}, NOW))
     await signals.close()
     scraped = server(url, scrape_interval_seconds=15)
     history = await asyncio.to_thread(Archive(scraped, named).read, period(scraped, NOW, 300), lambda: None)

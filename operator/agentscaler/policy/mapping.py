@@ -19,8 +19,6 @@ from agentscaler.policy import choices
 
 INPUTS: Final = ("requests", "failedRequests", "duration", "latency", "inFlight")
 """The overrides that an exporter of request metrics provides."""
-LOAD_INPUTS: Final = ("requests", "duration", "latency", "inFlight")
-"""Those that have series as soon as the service has had a run."""
 METRICS_ONLY: Final = "opentelemetry"
 """The preset for pods that export metrics and read no settings."""
 NEEDS_GATE: Final = (

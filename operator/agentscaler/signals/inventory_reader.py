@@ -83,9 +83,9 @@ def _of(rows: Mapping[str, list[_Result]], *kind: str) -> dict[str, list[_Result
 
 
 def _highest_bound(buckets: Sequence[_Result]) -> float:
-    if any("le" not in each.labels for each in buckets):
-        return inf
-    return max(filter(isfinite, (_number(each.labels["le"]) for each in buckets)), default=0.0)
+    """Return the highest finite bound. Queries prefer classic buckets, so a native copy does not count."""
+    bounds = [_number(each.labels["le"]) for each in buckets if "le" in each.labels]
+    return max(filter(isfinite, bounds), default=0.0) if bounds else inf
 
 
 def _number(text: str) -> float:

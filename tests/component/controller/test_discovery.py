@@ -70,11 +70,11 @@ def replicas(stage: ScrapedStage) -> int:
     return int(stage.deployment()["spec"]["replicas"])
 
 
-def run(stage: ScrapedStage, *arguments: str) -> str:
+def run(stage: ScrapedStage, *arguments: str, exit_code: int = 0) -> str:
     where = ["--namespace", stage.namespace, "--kubeconfig", str(stage.cluster.kubeconfig)]
     result = CliRunner().invoke(app, [*arguments, *where], env={"COLUMNS": "200"})
-    assert result.exit_code == 0, result.output
-    return result.stdout
+    assert result.exit_code == exit_code, result.output
+    return result.stderr if exit_code else result.stdout
 
 
 async def test_the_bare_manifest_scales_and_keeps_its_choice_through_a_restart_and_a_night(stage: ScrapedStage) -> None:
@@ -100,11 +100,13 @@ async def test_the_bare_manifest_scales_and_keeps_its_choice_through_a_restart_a
 
 
 async def test_the_choice_follows_releases(stage: ScrapedStage) -> None:
-    await serve(stage, "flask", rate=1)
+    await serve(stage, "flask", rate=6, replicas=4)
     stage.adopt("one")
     await until_confirmed(stage, FLASK)
     stage.release("one", "express")
     await until_confirmed(stage, EXPRESS)
+    moves = [(each["from"]["replicas"], each["to"]["replicas"]) for each in stage.status().get("records", ())]
+    assert [(before, after) for before, after in moves if after < before] == [], "the load is not taken for gone"
     assert stage.metrics()["inputs"]["requests"]["metric"] == "http_request_duration_seconds"
 
     stage.release("one", "flask-with-contract")
@@ -112,6 +114,7 @@ async def test_the_choice_follows_releases(stage: ScrapedStage) -> None:
     assert stage.status()["effective"]["tuning"]["workers"]["mode"] == "Auto"
 
 
+@pytest.mark.full
 async def test_a_quiet_release_keeps_the_choice_until_its_first_request(stage: ScrapedStage) -> None:
     await serve(stage, "flask", rate=1, has_probes=False)
     stage.adopt("one")
@@ -154,6 +157,7 @@ async def test_the_services_own_exporter_goes_before_a_sidecar_that_had_series_f
     await until_confirmed(stage, EXPRESS)
 
 
+@pytest.mark.full
 async def test_a_sidecar_takes_over_after_a_release_without_the_own_exporter(stage: ScrapedStage) -> None:
     await serve(stage, "express", rate=1)
     stage.adopt("one")
@@ -197,6 +201,18 @@ async def test_overrides_for_an_unknown_exporter_need_no_framework(stage: Scrape
     assert stage.condition("Delivered")["reason"] == "NotNeeded"
 
 
+@pytest.mark.full
+async def test_an_exporter_that_a_release_has_replaced_by_overrides_is_dropped(stage: ScrapedStage) -> None:
+    await serve(stage, "flask", rate=1, has_probes=False)
+    stage.adopt("one")
+    await until_confirmed(stage, FLASK)
+    stage.release("one", "own")
+    own = {"metric": "chat_seconds", "kind": "Histogram"}
+    stage.adopt("one", signals={"overrides": {"requests": own, "latency": own}})
+    await until_confirmed(stage, None)
+    assert stage.metrics()["inputs"] == {"requests": own, "latency": own}
+
+
 @pytest.mark.parametrize("more", [{}, {"framework": "opentelemetry"}], ids=["recognized", "framework"])
 async def test_an_override_that_matches_nothing_names_the_values_that_exist(stage: ScrapedStage, more: dict) -> None:
     await serve(stage, "go", rate=1)
@@ -221,3 +237,5 @@ async def test_a_named_framework_goes_first_and_the_message_says_how_to_change_t
     await stage.until(lambda: stage.condition("MetricsAvailable").get("reason") == "WrongFramework", "the condition")
     assert "Remove spec.framework" in stage.condition("MetricsAvailable")["message"]
     assert (stage.metrics(), stage.looks) == ({}, 0)
+    assert "one has no recognized exporter" in run(stage, "status", "one", "--overrides", exit_code=1)
+    assert "--overrides needs a name" in run(stage, "status", "--overrides", exit_code=2)

@@ -16,16 +16,16 @@ from math import inf
 from typing import Final
 
 from agentscaler.api.conditions import Reason
-from agentscaler.catalog.inventory import Inventory
+from agentscaler.catalog.inventory import Inventory, Selection
 from agentscaler.controller.observe.batch import Reading
 from agentscaler.controller.observe.pod_names import PodNames
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.recognition import Recognition, has_contract, recognize
 from agentscaler.frameworks.unmatched import OVERRIDES_PATH, unmatched
-from agentscaler.policy.mapping import LOAD_INPUTS, FoundMetrics, MetricCheck
+from agentscaler.policy.mapping import FoundMetrics, MetricCheck
 from agentscaler.signals.collector import Collector
-from agentscaler.signals.query.request import SignalRequest, metric_of
+from agentscaler.signals.query.request import metric_of
 from agentscaler.tasks.background import BackgroundReads
 
 FIRST_PAUSE_SECONDS: Final = 15.0
@@ -34,10 +34,10 @@ MAX_PAUSE_SECONDS: Final = 60.0
 """The longest pause in seconds, and so the longest delay after a service's first request."""
 QUIET_PAUSE_SECONDS: Final = 600.0
 """The seconds between two looks at a service that seems quiet while an override matches nothing."""
-SIDECAR_DELAY_SECONDS: Final = 60.0
-"""The seconds for which a mesh sidecar must be alone in showing runs. The service's own series can arrive later."""
+LATE_SERIES_SECONDS: Final = 60.0
+"""The seconds by which the series of a service's own exporter can follow those of a mesh sidecar or an override."""
 MAX_LOOKS_PER_PASS: Final = 10
-"""Limit on the objects that are looked at in one pass. After an upgrade of the operator, all may be due."""
+"""Limit on the objects that are looked at together. After an upgrade of the operator, all may be due."""
 PATIENCE_SECONDS: Final = 0.5
 """How long a pass waits for these queries. A later result appears in the object's next pass."""
 MAX_WARNING_LENGTH: Final = 1024
@@ -64,16 +64,12 @@ class _Search:
     """The metric names that the pods had when the mapped series were last missing."""
     looked_at: float = -inf
     pause_seconds: float = 0.0
-    sidecar_runs_since: float = inf
+    has_runs_since: float = inf
 
-    def is_certain(self, best: Recognition | None, now: float) -> bool:
-        """Record the result of a look, and return whether later looks would not change it."""
-        if best is None or not best.has_runs:
-            return False
-        if not best.exporter.is_sidecar:
-            return True
-        self.sidecar_runs_since = min(self.sidecar_runs_since, now)
-        return now - self.sidecar_runs_since >= SIDECAR_DELAY_SECONDS
+    def has_waited(self, now: float) -> bool:
+        """Record that a look has found runs, and return whether a better exporter would have shown them by now."""
+        self.has_runs_since = min(self.has_runs_since, now)
+        return now - self.has_runs_since >= LATE_SERIES_SECONDS
 
 
 class Discovery:
@@ -129,9 +125,10 @@ class Discovery:
     def _is_due(self, tracked: TrackedObject, reading: Reading, now: float) -> bool:
         live, seen = reading.live, reading.observation
         # During a rollout, the old pods and the new ones may have different exporters.
-        if live.workload is None or live.workload.rolling_out or not live.ready_replicas:
+        if live.workload is None or live.workload.rolling_out:
             return False
-        if seen.signal(SignalName.TARGETS_UP).health is Health.ERROR:
+        scraped = seen.signal(SignalName.TARGETS_UP)
+        if scraped.health is Health.ERROR or not (scraped.value or live.ready_replicas):
             return False
         if tracked.found_metrics is None and _shows_contract(tracked, seen):
             self.forget(tracked.record.uid)
@@ -167,59 +164,59 @@ class Discovery:
         current_pods = PodNames().pattern((pod for pod in reading.live.pods if not pod.terminating), now)
         request = replace(tracked.request, pods=current_pods)
         inventory = await self._collector.inventory(request, now) if check.recognizes else Inventory()
-        misses = await self._unmatched_overrides(request, check, now)
-        if inventory is None or misses is None or self._searches.get(uid) is not search:
+        metrics = {name: metric_of(name, each) for name, each in check.overrides.items()}
+        selections = await self._collector.selections(request, metrics, now) if metrics else {}
+        if inventory is None or selections is None or self._searches.get(uid) is not search:
             return
-        if misses and not inventory.series and not reading.observation.value(SignalName.TARGETS_UP):
-            return  # Pods that are not scraped yet may still turn out to export the contract.
+        has_series = bool(inventory.series) or any(each.values is not None for each in selections.values())
+        if not has_series and not reading.observation.value(SignalName.TARGETS_UP):
+            return  # Nothing is known about pods that are not scraped yet.
         search.is_due = False
         if has_contract(inventory):
             tracked.found_metrics = None
             search.is_over = True
             return
         best = recognize(inventory, request.latency_target_seconds)
-        is_certain = search.is_certain(best, now)
+        misses = _misses(check, selections)
+        if best is not None:
+            is_certain = best.has_runs and (not best.exporter.is_sidecar or search.has_waited(now))
+        else:
+            shows_runs = bool(selections) and not misses and _has_runs(reading.observation)
+            is_certain = shows_runs and (not check.recognizes or search.has_waited(now))
+        search.is_over = is_certain and not misses
         found = _found(tracked.found_metrics, check, best, misses, is_certain=is_certain)
-        # Without an exporter, the user's own metrics must show the runs.
-        is_mapped = best is None and not check.overrides.keys().isdisjoint(LOAD_INPUTS)
-        search.is_over = (is_certain or is_mapped) and not misses
         tracked.found_metrics = found and replace(found, confirmed_for=search.fingerprint if search.is_over else "")
 
-    async def _unmatched_overrides(
-        self, request: SignalRequest, check: MetricCheck, now: float
-    ) -> dict[str, str] | None:
-        """Return the message of each override that matches nothing, or None if the query fails."""
-        overrides = check.overrides
-        if not overrides:
-            return {}
-        metrics = {name: metric_of(name, each) for name, each in overrides.items()}
-        selections = await self._collector.selections(request, metrics, now)
-        if selections is None:
-            return None
-        messages = {name: unmatched(name, overrides[name], each) for name, each in selections.items()}
-        return {name: message for name, message in messages.items() if message}
+
+def _misses(check: MetricCheck, selections: Mapping[str, Selection]) -> tuple[str, ...]:
+    """Return the warnings about the overrides that match nothing."""
+    messages = (unmatched(name, check.overrides[name], each) for name, each in selections.items())
+    return tuple(message[:MAX_WARNING_LENGTH] for message in messages if message)
 
 
 def _found(
     before: FoundMetrics | None,
     check: MetricCheck,
     best: Recognition | None,
-    misses: Mapping[str, str],
+    misses: tuple[str, ...],
     *,
     is_certain: bool,
 ) -> FoundMetrics | None:
-    """Return the result of a look. New pods that show nothing yet keep the exporter of their predecessors."""
-    warnings = tuple(each[:MAX_WARNING_LENGTH] for each in misses.values())
-    has_exporter = before is not None and bool(before.exporter) and check.recognizes
-    if before is not None and has_exporter and (best is None or (best.exporter.is_sidecar and not is_certain)):
+    """Return the result of a look. New pods keep the exporter of their predecessors until they show a better answer."""
+    has_own_exporter = best is not None and not best.exporter.is_sidecar
+    if before is not None and before.exporter and check.recognizes and not (has_own_exporter or is_certain):
         kept = tuple(each for each in before.warnings if not each.startswith(OVERRIDES_PATH))
-        return replace(before, warnings=warnings + kept)
+        return replace(before, warnings=misses + kept)
     own = check.overrides
     if best is None:
-        return FoundMetrics(warnings=warnings) if own else None
+        return FoundMetrics(warnings=misses) if own else None
     replaced = {name for name in own if name not in best.inputs or own[name].metric != best.inputs[name].metric}
-    warnings += tuple(text for name, text in best.warnings if name not in replaced)
-    return FoundMetrics(best.exporter.name, best.inputs, warnings)
+    warnings = tuple(text for name, text in best.warnings if name not in replaced)
+    return FoundMetrics(best.exporter.name, best.inputs, misses + warnings)
+
+
+def _has_runs(seen: Observation) -> bool:
+    return any(seen.signal(name).value for name in (SignalName.REQUEST_RATE_60, SignalName.IN_FLIGHT))
 
 
 def _is_checked(tracked: TrackedObject) -> bool:
@@ -251,7 +248,7 @@ def _may_learn_more(tracked: TrackedObject, reading: Reading) -> bool:
     seen = reading.observation
     return (
         tracked.found_metrics is None
-        or any(seen.signal(name).value for name in (SignalName.REQUEST_RATE_60, SignalName.IN_FLIGHT))
+        or _has_runs(seen)
         or any(reason == Reason.WRONG_FRAMEWORK for reason, _ in seen.problems)
         # Without scrapes, as with pushed metrics, nothing else notices that the mapped series are missing.
         or (not seen.value(SignalName.TARGETS_UP) and seen.value(SignalName.REQUEST_RATE_60) is None)
