@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import re
 import shlex
 import shutil
 import signal
@@ -20,6 +21,7 @@ from typing import TYPE_CHECKING, NoReturn
 
 import typer
 
+from agentscaler.api.values import DNS_LABEL
 from harness import tools
 from harness.kind import images, lifecycle, operator, prometheus_operator
 from harness.kind.cluster import kind
@@ -30,7 +32,7 @@ from harness.process import wait_until
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
 
-NAME = "agentscaler-playground"
+NAME = os.environ.get("AGENTSCALER_PLAYGROUND") or "agentscaler-playground"
 """The name of the cluster. It differs from that of the scenarios, which would otherwise reuse and change it."""
 ENVIRONMENT_LINK = Path("build/kind.env")
 """The file that the user sources, relative to the repository root."""
@@ -39,7 +41,7 @@ POLL_SECONDS = 0.2
 STOP_SECONDS = 600.0
 """Timeout for the holder to delete the cluster. It first finishes an image build that is in progress."""
 
-DIRECTORY = tools.cache_directory() / "playground"
+DIRECTORY = tools.cache_directory() / "playgrounds" / NAME
 """It is outside the work tree, so that `make kind-down` works after `make clean` and from another clone."""
 LOCK = DIRECTORY.with_suffix(".lock")
 """The holder locks this file and writes its process ID into it."""
@@ -63,6 +65,13 @@ To use an image of your own, run `kind load docker-image IMAGE:TAG` with a tag o
 To delete the cluster, run `make kind-down`."""
 
 app = typer.Typer(add_completion=False, pretty_exceptions_enable=False)
+
+
+@app.callback()
+def check_name() -> None:
+    """Start or delete a kind cluster to play with."""
+    if not re.fullmatch(DNS_LABEL, NAME):  # it also names a directory that is removed
+        _fail(f"AGENTSCALER_PLAYGROUND must consist of lower-case letters, digits and hyphens, not {NAME!r}.")
 
 
 @app.command()
