@@ -158,6 +158,7 @@ SERVICE_ROW: Final = (
             "{{status}}": rate("agent_requests_total", "status", AGENTS),
             "quick requests: {{status}}": rate("agent_quick_requests_total", "status", AGENTS),
             "rejected: {{reason}}": rate("agent_rejected_total", "reason", AGENTS),
+            "MCP tool errors that are no failures": rate("agent_tool_errors_total", "", AGENTS),
         },
         unit="ops",
     ),

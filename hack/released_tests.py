@@ -33,9 +33,16 @@ class Release:
     exceptions: Mapping[str, str] = field(default_factory=dict)
 
 
+_OUTCOME_TEST: Final = "test_outcome.py::test_the_end_of_a_response_decides_however_it_is_split"
+_UNMARKED_TOOL_ERROR: Final = "It counts an isError as a failure that no SDK has marked as a tool's crash."
+
 RELEASES: Final = (
     Release("0.4.0", "349383e49d412dd924d4f355b8f87ace83872bda"),
-    Release("0.5.0", "001fee956425c4ae79fec4f372fd19d658429e16"),
+    Release(
+        "0.5.0",
+        "001fee956425c4ae79fec4f372fd19d658429e16",
+        {f"{_OUTCOME_TEST}[{case}]": _UNMARKED_TOOL_ERROR for case in ("MCP", "long MCP error", "invalid MCP result")},
+    ),
 )
 
 

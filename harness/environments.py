@@ -7,16 +7,18 @@ import hashlib
 import shutil
 import subprocess
 import sys
+from collections.abc import Sequence
 from importlib.util import find_spec
 from pathlib import Path
 
 from harness.families import cache_directory
 
 
-def ensure(name: str, *locks: Path) -> Path:
+def ensure(name: str, *locks: Path, sources: Sequence[str] = ()) -> Path:
     """Return the Python of an environment with exactly the packages in the hashed locks, creating it if necessary.
 
-    If several processes call this at the same time, one installs and the others wait.
+    If several processes call this at the same time, one installs and the others wait. The packages in `sources`
+    have no wheel, and are built.
 
     Raises:
         subprocess.CalledProcessError: The installation failed.
@@ -34,7 +36,8 @@ def ensure(name: str, *locks: Path) -> Path:
             shutil.rmtree(directory, ignore_errors=True)
             pip = (*_create(directory), "install", "--quiet", "--disable-pip-version-check")
             for lock in locks:
-                arguments = ("--no-deps", "--require-hashes", "--only-binary", ":all:", "--requirement", lock)
+                formats = ("--only-binary=:all:", *(f"--no-binary={each}" for each in sources))
+                arguments = ("--no-deps", "--require-hashes", *formats, f"--requirement={lock}")
                 subprocess.run([*pip, *arguments], check=True)
             complete.touch()
     return directory / "bin" / "python"

@@ -30,7 +30,10 @@ OFFLINE = {
 
 def python_command(stack: str, home: Path, **variables: str) -> list[str]:
     """Return the command that starts a stack's Python. The default lock file is `requirements.lock`."""
-    if (lock := HERE / f"{stack}.lock").exists():
+    if stack == "aiecs":  # it shares the locks of its agent in the kind scenarios
+        locks = (HERE.parent / f"agents/aiecs/{name}.lock" for name in ("requirements", "framework"))
+        python = environments.ensure("protocols-aiecs", *locks, sources=("jaeger-client", "opentracing", "threadloop"))
+    elif (lock := HERE / f"{stack}.lock").exists():
         python = environments.ensure(f"protocols-{stack}", lock)
     else:
         python = environments.ensure("protocols", HERE / "requirements.lock")

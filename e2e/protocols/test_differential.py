@@ -110,7 +110,8 @@ def test_fastapi(pod: Pod) -> None:
 
 def test_express(pod: Pod) -> None:
     serve_express(pod)
-    assert compare(pod, POD_IP, chats("wrong key"), rb'\ndata: \{"type":"error"') == 3
+    marker = rb'\ndata: \{"type":"error"|"delta":"cut"\}\s*\Z'
+    assert compare(pod, POD_IP, chats("wrong key", "cut"), marker) == 4
 
 
 def test_langgraph(pod: Pod) -> None:
@@ -139,7 +140,9 @@ def test_go_mcp_server(pod: Pod, family: socket.AddressFamily) -> None:
     handshake = [message("initialize", id=0, params=hello), message("notifications/initialized")]
     calls = [("chat", "hello"), ("chat", QUOTE), ("chat", "raise"), ("chat", 7), ("unknown", "hello")]
     kinds = [message("tools/call", id=1, params={"name": name, "arguments": {"prompt": text}}) for name, text in calls]
-    assert compare(pod, host, [*kinds, kinds[0]._replace(leaves=True)], rb'down"\}\],"isError":true', handshake) == 1
+    # The SDK does not mark a crash, so only an internal error of JSON-RPC would be a failure.
+    assert compare(pod, host, [*kinds, kinds[0]._replace(leaves=True)], rb'"code":-32603', handshake) == 0
+    assert pod.metric("agent_tool_errors_total") == 2 * REPEATS  # the tool's error and the invalid argument
     assert pod.metric("agent_bypassing_connections") == 0
 
 

@@ -8,6 +8,7 @@ async function* parts(prompt) {
   yield { type: "text-start", id: "0" };
   yield { type: "text-delta", id: "0", delta: prompt };
   await sleep(prompt === "slow" ? 2000 : 50);
+  if (prompt === "cut") throw new TypeError("terminated"); // as fetch does when the provider's connection breaks
   if (prompt === "fail") yield { type: "error", error: new Error("overloaded") };
   yield { type: "text-end", id: "0" };
   const finishReason = { unified: prompt === "fail" ? "error" : "stop" };
@@ -23,6 +24,6 @@ app.post("/chat", ({ body: { prompt } }, response) => {
     if (prompt === "wrong key") throw new Error("Incorrect API key");
     return { stream: ReadableStream.from(parts(prompt)) };
   };
-  streamText({ model: new MockLanguageModelV3({ doStream }), prompt }).pipeUIMessageStreamToResponse(response);
+  return streamText({ model: new MockLanguageModelV3({ doStream }), prompt }).pipeUIMessageStreamToResponse(response);
 });
 app.listen(Number(process.argv[3]), process.argv[2]);

@@ -46,6 +46,7 @@ class Middleware:
         self._app = app
         self._runtime = runtime or Runtime()
         self._runs = runs or Runs()
+        self._tool_errors = self._runtime.metrics.tool_errors
 
     async def __call__(self, scope: Message, receive: Receive, send: Send) -> None:
         """Serve one request, connection or lifespan."""
@@ -95,12 +96,16 @@ class Middleware:
     async def _http(self, scope: Message, receive: Receive, send: Send, run: Run) -> int | None:
         """Serve a request, and return its outcome as a status."""
         outcome: Outcome | None = None
+        has_client_left = False
 
         async def watched_receive() -> Message:
+            nonlocal has_client_left
             message = await receive()
-            # A later disconnect proves nothing, because many clients close a stream at its last event.
-            if message["type"] == "http.disconnect" and outcome is None:
-                run.abandon()
+            if message["type"] == "http.disconnect":
+                has_client_left = True
+                # A later disconnect proves nothing, because many clients close a stream at its last event.
+                if outcome is None:
+                    run.abandon()
             return message
 
         async def watched_send(message: Message) -> None:
@@ -110,12 +115,16 @@ class Middleware:
                 outcome = Outcome(message["status"], _headers(message).get)
             elif outcome is not None:
                 outcome.feed(message.get("body", b""))
+                if message["type"] == "http.response.body" and not (message.get("more_body") or has_client_left):
+                    outcome.completed()
             await send(message)
 
         await self._app(scope, watched_receive, watched_send)
         status = None if outcome is None else outcome.conclude()
         if status is not None and status >= 500:
             run.fail()
+        elif outcome is not None and outcome.is_tool_error:
+            self._tool_errors.inc()
         return status
 
     async def _socket(

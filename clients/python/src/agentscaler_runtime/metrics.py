@@ -5,6 +5,7 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import cached_property
 from pathlib import Path
 from typing import Literal
 
@@ -119,6 +120,11 @@ class Metrics:
         self._shared_cohorts = None if self._shared is None else SharedCohortCounters(self.cohorts, self._shared)
         if self._shared is not None:
             self._share_process_metrics()
+
+    @cached_property
+    def tool_errors(self) -> Counter:
+        """The counter of MCP's refusals. Only the gate and the middleware read responses, so only they create it."""
+        return self._counter("agent_tool_errors", "MCP results with isError that do not count as failures.")
 
     def count_run(self, status: str, seconds: float) -> None:
         """Record a completed run, whose status is `success` or `error`."""

@@ -66,6 +66,7 @@ class InboundProxy:
         """Takes the route and the start time of each run that has succeeded."""
         self._timeout_seconds = timeout_seconds
         self._caller_header = caller_header
+        self._tool_errors = runtime.metrics.tool_errors
         self._cancellations = Cancellations()
         self._quiet = QuietRequests(ignored_paths)
         self._activity = Activity(runtime.metrics.registry, work, sessions.may_be_live)
@@ -165,6 +166,8 @@ class InboundProxy:
                     return Written(status=response.status)
                 finally:
                     status = _conclude(exchange, run, relay, handled)
+                    if exchange.progress.outcome is not None and exchange.progress.outcome.is_tool_error:
+                        self._tool_errors.inc()
                 if status == 429 and time.monotonic() - admitted_at >= REFUSAL_SECONDS:
                     run.abandon()  # it waited inside the agent in vain, so it must not count as a fast run
                 # A quick request does not show that runs need no provider.

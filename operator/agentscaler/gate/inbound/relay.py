@@ -110,6 +110,8 @@ class Relay(ABC):
             if request.transport is not None:
                 request.transport.abort()  # otherwise the client would take the response for complete
             return Written(status=502)
+        if progress.outcome is not None and not exchange.can_idle:  # nothing reads the events of a subscription
+            progress.outcome.completed()
         progress.completed()
         return response
 
