@@ -69,7 +69,9 @@ def _message(request: dict[str, Any]) -> tuple[dict[str, Any], str]:
     if not tools or last["role"] == "tool":
         return {"role": "assistant", "content": TEXT, "refusal": None}, "stop"
     function = tools[0]["function"]
-    arguments = json.dumps(dict.fromkeys(function.get("parameters", {}).get("required", ()), "Lisbon"))
+    schema = function.get("parameters", {})
+    allowed = {name: each["enum"] for name, each in schema.get("properties", {}).items() if "enum" in each}
+    arguments = json.dumps({name: allowed.get(name, ["Lisbon"])[0] for name in schema.get("required", ())})
     call = {"name": function["name"], "arguments": arguments}
     calls = [{"id": f"call_{next(_numbers)}", "type": "function", "function": call}]
     return {"role": "assistant", "content": None, "refusal": None, "tool_calls": calls}, "tool_calls"

@@ -15,7 +15,7 @@ import requests
 import yaml
 
 from agentscaler.sidecar.args import LISTEN_PORT
-from e2e.scenarios.steps import condition, other_than_ok, restarts, wait_pods, wait_ready
+from e2e.scenarios.steps import change, condition, other_than_ok, restarts, wait_pods, wait_ready
 from e2e.scenarios.together import long_side_by_side, side_by_side, with_agents
 from harness.administrator import checked
 from harness.kind import agents, workload
@@ -34,7 +34,9 @@ RUN_TIMEOUT_SECONDS = 180
 LIMIT_BYTES = 512 * 2**20
 RUNS_PER_SECOND = 2.0
 LEAK_BYTES_PER_RUN = int(LIMIT_BYTES * 0.07 / 60 / RUNS_PER_SECOND)
-"""A pod leaks 7% of its limit per minute. With a window of 60 s, a leak is suspected after 7 or 8 minutes."""
+"""A pod leaks 7% of its limit per minute. With a window of 60 s, a leak is suspected after about 9 minutes."""
+DEFAULT_HEAP_PERCENT = "4B"
+""".NET's default heap limit of 75%, in hexadecimal."""
 REPLACEMENT_SECONDS = 1200
 """The time within which a leaking pod must be gone."""
 REPLACED = re.compile(r"pod (\S+) leaks memory and the other pods are ready")
@@ -96,12 +98,18 @@ def test_leaking_pod_of_the_dotnet_example_is_replaced_before_a_run_fails(cluste
 @with_agents("csharp")
 @long_side_by_side
 def test_dotnet_pod_that_fails_at_its_heap_limit_is_replaced(cluster: KindCluster, namespace: str) -> None:
-    # A slow leak reaches the default heap limit while its pod is kept to see whether the growth ends, which takes
-    # hours. This fast one reaches a heap limit of 54% before its pod is due.
-    name = deploy_leaking_agent(cluster, namespace, DOTNET_GCHeapHardLimitPercent="36")
-    with PodLoad(cluster, namespace, name, rate_per_second=RUNS_PER_SECOND, max_duration_seconds=1800) as load:
+    name = deploy_leaking_agent(cluster, namespace, DOTNET_GCHeapHardLimitPercent=DEFAULT_HEAP_PERCENT)
+    # A fast leak would be replaced on its way up. A slow one reaches its heap limit, but that takes hours.
+    change(cluster, namespace, name, {"replaceLeakingPods": False, "tuning": {"replicas": {"max": 1}}})
+
+    def names_heap_limit() -> bool:
+        return "heap limit" in condition(cluster, namespace, name, "MemoryLeak").get("message", "")
+
+    with PodLoad(cluster, namespace, name, rate_per_second=RUNS_PER_SECOND, max_duration_seconds=2400) as load:
+        wait_until(names_heap_limit, REPLACEMENT_SECONDS, "the heap limit in MemoryLeak", every_seconds=2.0)
+        assert cluster.ready_pods_of(namespace, name), "the broken pod passes its readiness probe"
+        change(cluster, namespace, name, {"replaceLeakingPods": True, "tuning": {"replicas": {"max": 5}}})
         wait_for_replacement(cluster, namespace, name)
-        assert "heap limit" in condition(cluster, namespace, name, "MemoryLeak")["message"]
         before = load.stats()["counts"]
         wait_until(lambda: load.stats()["counts"]["ok"] >= before["ok"] + 40, 120, "further runs", every_seconds=2.0)
         failed = other_than_ok(load)

@@ -2,6 +2,7 @@
 
 import json
 import time
+from typing import ClassVar
 from uuid import uuid4
 
 from dotenv import load_dotenv
@@ -19,10 +20,14 @@ TOOL_SECONDS = 8
 
 
 class Lookup(BaseTool):
-    """Looks up documents."""
+    description = "Fetches the document with a key."
+    parameters: ClassVar = {  # `op` selects the method
+        "type": "object",
+        "properties": {"op": {"type": "string", "enum": ["fetch"]}, "key": {"type": "string"}},
+        "required": ["op", "key"],
+    }
 
     def fetch(self, key: str) -> dict[str, str]:
-        """Fetch the document with this key."""
         time.sleep(TOOL_SECONDS)
         return {"text": f"The document {key}"}
 
