@@ -237,6 +237,7 @@ def main() -> None:
     chosen = arguments.loads
     scenarios = [each for each in SCENARIOS.values() if not arguments.trace or each.name in arguments.trace]
     with Progress(console=console) as progress:
+        arguments.out.mkdir(parents=True, exist_ok=True)
         bench = Bench(chosen, seeds, arguments.processes, progress, tuple(arguments.beside))
         if AGENTS in arguments.part and scenarios and only is not Only.BASELINES:
             findings.add_scenarios(bench.run_scenarios(scenarios, range(arguments.seeds or SCENARIO_SEEDS)))
