@@ -167,6 +167,11 @@ def test_objectives_are_not_reported_as_met_while_a_scrape_times_out():
     assert service.run(600).objectives_met(since=300).count(True) < 15
 
 
+def test_objectives_are_not_reported_as_met_while_overload_fails_every_probe():
+    service = Threaded(3.0, threads=4, pods=1, scrapes_queue=True, has_probe=True).run(120)
+    assert True not in service.objectives_met()
+
+
 def test_the_wait_of_scrapes_shows_a_miss_that_the_exporter_hides():
     service = Threaded(0.6, threads=1, pods=10, latency_target=25, has_gauge=False, scrapes_queue=True).run(900)
     assert False in service.objectives_met()

@@ -73,7 +73,8 @@ def lacks_memory(ctx: DecisionContext) -> bool:
 
 
 def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
-    if not ctx.target.ready_replicas:
+    # Pods that have lost their readiness may be overloaded, whereas those that are still starting have no runs.
+    if not ctx.target.ready_replicas and not any(pod.was_ready for pod in ctx.target.pods):
         return
     targets = misses.targets(ctx)
     if ctx.is_load_unknown:
