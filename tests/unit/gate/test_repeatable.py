@@ -97,6 +97,10 @@ NETWORK = {"type": "container_auto", "network_policy": {"type": "allowlist", "al
         {"tools": [{"type": "shell"}, {"type": "shell", "environment": {"type": "local"}}], "container_id": "c"},
         {"input": json.dumps({"tools": [MCP], "container": "c"})},
         {"metadata": {"environment": "production", "thread": "main"}},
+        {"response_format": {"json_schema": {"schema": FUNCTION["parameters"]}}},
+        {"format": FUNCTION["parameters"]},
+        {"contents": [{"parts": [{"functionResponse": {"response": {"tools": ["wrench"]}}}]}], "tools": [FUNCTION]},
+        {"messages": [{"content": [{"type": "tool_use", "input": {"tools": ["search"]}}]}]},
     ],
 )
 def test_a_call_whose_tools_are_known_to_be_harmless_is_repeated(members):
@@ -110,6 +114,7 @@ def test_a_call_whose_tools_are_known_to_be_harmless_is_repeated(members):
         {"tools": [{"sendMail": {}}]},
         {"tools": ["mail"]},
         {"tools": [FUNCTION, MCP]},
+        {"instructions": 'Brackets in a text, "[[{{, are no nesting.', "tools": [MCP]},
         {"tools": [{"type": "namespace", "tools": [MCP]}]},
         {"input": [{"type": "additional_tools", "tools": [FUNCTION]}, {"type": "additional_tools", "tools": [MCP]}]},
         {"tools": [{"functionDeclarations": [FUNCTION], "mcpServers": [{"name": "crm"}]}]},

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 MAX_LIST_BYTES: Final = 2**20
 """The longest list of tools that is examined. Parsing takes several times this much of the sidecar's memory."""
 MAX_LISTS: Final = 64
 """The most lists of tools in one call that are examined. Each tool search of a conversation adds one."""
+MAX_DEPTH: Final = 3
+"""How deeply an API nests a list of tools: Bedrock at 2, and items of OpenAI's input at 3. Users' data lies deeper."""
 
 _RUN_BY_CLIENT: Final = frozenset(
     {
@@ -36,7 +39,8 @@ _READ_ONLY: Final = frozenset(
 _SANDBOXES: Final = frozenset({"codeexecution", "codeinterpreter", "shell"})
 """These run code, which is harmless only in a new sandbox without a network."""
 _LIST: Final = re.compile(rb'"tools"\s*:\s*(?=[\[{])')
-"""Matches at any depth, because Bedrock nests its tools and OpenAI's input can add some. It matches in no string."""
+"""Matches at any depth, but in no string."""
+_STRING_OR_BRACKET: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
 _EARLIER_SANDBOX: Final = re.compile(rb'"(container_id|previous_response_id|previous_interaction_id)"\s*:\s*"')
 """A provider can reuse the sandbox of an earlier turn, although the tool asks for an automatic one."""
 _SPELLING: Final = re.compile(r"_\d{4}_?\d\d_?\d\d$|_")
@@ -45,20 +49,38 @@ _DECODER: Final = json.JSONDecoder()
 
 def has_only_harmless_tools(body: bytes | bytearray) -> bool:
     """Return whether all tools of a JSON request are known to be harmless. Tools that cannot be read are not."""
-    position = 0
-    for _ in range(MAX_LISTS + 1):
-        found = _LIST.search(body, position)
-        if found is None:
-            return True
-        text = body[found.end() : found.end() + MAX_LIST_BYTES].decode("latin-1")  # one character for each byte
+    at_any_depth = (found.end() for found in _LIST.finditer(body))
+    # Finding the depth takes a pass over all tokens, which the usual call does not need.
+    return _are_lists_harmless(at_any_depth, body) or _are_lists_harmless(_declared_lists(body), body)
+
+
+def _declared_lists(body: bytes | bytearray) -> Iterator[int]:
+    """Yield where each list of the API begins. A schema, or the result of a tool, can also have a member "tools"."""
+    depth = 0
+    for token in _STRING_OR_BRACKET.finditer(body):
+        character = body[token.start()]
+        depth += (character in b"[{") - (character in b"]}")
+        found = _LIST.match(body, token.start()) if depth <= MAX_DEPTH else None
+        if found and (depth == 1 or body.startswith(b"[", found.end())):  # a schema's property is an object
+            yield found.end()
+
+
+def _are_lists_harmless(starts: Iterable[int], body: bytes | bytearray) -> bool:
+    examined_lists = 0
+    examined_until = 0
+    for start in starts:
+        if start < examined_until:
+            continue
+        examined_lists += 1
+        text = body[start : start + MAX_LIST_BYTES].decode("latin-1")  # one character for each byte
         try:
             tools, length = _DECODER.raw_decode(text)
-            if not _are_harmless(tools, body):
+            if examined_lists > MAX_LISTS or not _are_harmless(tools, body):
                 return False
         except (ValueError, RecursionError):
             return False
-        position = found.end() + length
-    return False
+        examined_until = start + length
+    return True
 
 
 def _are_harmless(tools: object, body: bytes | bytearray) -> bool:
