@@ -92,7 +92,8 @@ def agno_app() -> Any:
     team = Team(id="team", model=model, members=[agent], pre_hooks=[PromptInjectionGuardrail()], **common)
     step = Step(name="answer", agent=agent, max_retries=0, human_review=HumanReview(on_error="fail"))
     workflow = Workflow(id="workflow", steps=[step], **common)
-    return AgentOS(agents=[agent], teams=[team], workflows=[workflow], telemetry=False).get_app()
+    skipping = Workflow(id="skipping", steps=[Step(name="answer", agent=agent, max_retries=0)], **common)
+    return AgentOS(agents=[agent], teams=[team], workflows=[workflow, skipping], telemetry=False).get_app()
 
 
 def aiecs_app() -> Any:

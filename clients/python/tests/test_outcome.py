@@ -69,6 +69,8 @@ CASES = {
     "long completed A2A 0.3": (200, body(rpc(result=dict(sorted(task("completed").items()))))),
     "Agno team": (500, stream(("TeamRunError", {"event": "TeamRunError", "content": "down"}))),
     "Agno workflow": (500, stream(("WorkflowError", {"event": "WorkflowError", "error": "down"}))),
+    "Agno's last step": (500, body({"workflow_id": "w", "status": "COMPLETED", "step_results": [{"success": False}]})),
+    "Agno's earlier step": (200, body({"workflow_id": "w", "step_results": [{"success": False}, {"success": True}]})),
     "Agno result": (500, body({"run_id": "r", "status": "ERROR", "messages": [LONG]})),
     "Agno guardrail": (400, stream({"event": "TeamRunError", "error_type": "input_check_error"})),
     "ADK stream": (500, stream(ADK_TEXT, ADK_ERROR)),

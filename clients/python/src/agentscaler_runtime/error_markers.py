@@ -77,6 +77,7 @@ def verdict(value: object, event: str | None) -> int | None:
             | (str(), {"type": "finish", "finishReason": "error"})  # Vercel AI
             | (str(), {"event": "error" | "RunError" | "TeamRunError" | "WorkflowError"})  # Langflow, Agno
             | (None, {"run_id": _, "status": "ERROR"})  # Agno
+            | (_, {"workflow_id": _, "step_results": [*_, {"success": False}]})  # Agno skips a step that fails
             | (str(), {"type": "completed", "success": False})  # AIECS
         ):
             return FAILED
@@ -134,4 +135,7 @@ def verdict_at_end(value: object, beginning: str, end: bytes) -> int | None:
 
 def is_summary(value: object) -> bool:
     """Return whether an event only repeats that its run has not succeeded. The event before it may show a refusal."""
-    return isinstance(value, dict) and value.get("type") == "completed" and value.get("success") is False
+    match value:
+        case {"type": "completed", "success": False} | {"step_results": [*_, {"success": False}]}:  # AIECS, Agno
+            return True
+    return False
