@@ -821,7 +821,8 @@ spec:
                         maximum: 1000
                         minimum: 1
                         type: integer
-                        description: 'Maximum replicas in mode Auto. Effective default: 10, or min if that is higher.'
+                        description: 'Maximum replicas in mode Auto. Effective default: 10, or min if that is higher. An adopted
+                          workload that exceeds this default keeps its replicas until you set a maximum.'
                       behavior:
                         description: Rate limits and stabilization windows, as in an HPA. If omitted, the operator uses its
                           own stabilization and no rate limit.

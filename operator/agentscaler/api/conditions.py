@@ -449,7 +449,8 @@ class Reason(StrEnum):
     """On decisions. A setting is held at its `min` in `spec.tuning`. Lower the minimum to allow further reductions."""
     BOUNDED_MAX = "BoundedMax"
     """On decisions, a setting is held at its `max` in `spec.tuning`. On `ScalingLimited` (True), the load needs more
-    replicas than `spec.tuning.replicas.max`. Raise the maximum to allow more capacity."""
+    replicas than `spec.tuning.replicas.max`. Raise the maximum to allow more capacity. An adopted workload that exceeds
+    the default maximum also reports this reason, and keeps its replicas until you set one."""
     WITHIN_RANGE = "WithinRange"
     """On `ScalingLimited` (False). No maximum or policy is limiting the service. If it has more pods than you expect,
     `agentscaler explain` shows why."""

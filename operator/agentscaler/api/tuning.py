@@ -94,7 +94,8 @@ class Replicas(Model):
     """Minimum replicas in mode Auto. With 0 and externalDemand, the service has no pods while its queue is empty.
     With 0 and a gate, an idle service sleeps, and a request wakes it. Effective default: 1."""
     max: Annotated[int, Field(ge=1, le=1000)] | None = None
-    """Maximum replicas in mode Auto. Effective default: 10, or min if that is higher."""
+    """Maximum replicas in mode Auto. Effective default: 10, or min if that is higher. An adopted workload that
+    exceeds this default keeps its replicas until you set a maximum."""
     behavior: Behavior | None = None
     """Rate limits and stabilization windows, as in an HPA. If omitted, the operator uses its own stabilization and no
     rate limit."""

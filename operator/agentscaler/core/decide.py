@@ -20,7 +20,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import limits
-from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides
+from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides, with_existing_replicas
 from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.estimators.demand import queue, sleep
@@ -57,6 +57,7 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
         state: The state that the object's last decision returned, or `ControllerState()` for a new object.
         now: The time in Unix seconds.
     """
+    policy = with_existing_replicas(policy, target.replicas)
     ctx = build_context(apply_schedules(policy, target.replicas, now), target, observation, state, now)
     proposal = Proposal(ctx.live)
     if ctx.is_stopped:

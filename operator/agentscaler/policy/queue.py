@@ -53,11 +53,18 @@ def completed(policy: Policy, spec: AgentDeploymentSpec, preset: Preset) -> Poli
     settings = (SettingName.CACHE, SettingName.CIRCUIT_BREAKER) if is_plain and preset.adapter is None else ()
     return replace(
         policy,
-        replicas=replace(policy.replicas, queue=queue),
+        replicas=replace(policy.replicas, queue=queue, assumed_max=_assumed_max(policy, spec)),
         jobs=JobPolicy(bool(jobs.finish_on_sigterm), jobs.max_duration_seconds) if jobs else JobPolicy(),
         counts_runs="requests" in overrides or not has_no_counter,
         unconfirmed=tuple(name for name in settings if getattr(spec.tuning, to_snake(name), None) is None),
     )
+
+
+def _assumed_max(policy: Policy, spec: AgentDeploymentSpec) -> int | None:
+    """Return the default maximum if it applies to a workload that had its size before the operator came."""
+    replicas = spec.tuning.replicas if spec.tuning is not None else None
+    is_stated = replicas is not None and (replicas.max is not None or bool(replicas.schedules))
+    return None if is_stated or spec.scale_target_ref is None else policy.replicas.max
 
 
 def _pod_metrics(spec: AgentDeploymentSpec, preset: Preset, *, named: bool) -> PodMetrics:

@@ -208,6 +208,12 @@ class Cause(Enum):
         "the maximum is {max}",
         "The operator would run more than the maximum of {max} replica(s). Raise spec.tuning.replicas.max to allow it.",
     )
+    UNSTATED_MAXIMUM = (
+        Reason.BOUNDED_MAX,
+        "the workload is larger than the default maximum, so its replicas stay until spec.tuning.replicas.max is set",
+        "The workload has more replicas than the default maximum, so the operator does not scale it. Set "
+        "spec.tuning.replicas.max to start scaling.",
+    )
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"
 

@@ -325,6 +325,18 @@ def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.PAUSED, size_of(ctx.current, setting), size_of(ctx.current, setting), setting)
 
 
+def unstated_maximum(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep the pods of a workload that exceeds the default maximum, because they could not return after a scale-in."""
+    if is_above_assumed_maximum(ctx):
+        yield Limit(Cause.UNSTATED_MAXIMUM, min=ctx.current.replicas)
+
+
+def is_above_assumed_maximum(ctx: DecisionContext) -> bool:
+    """Return whether the workload is larger than a maximum that the user has not stated."""
+    bounds = ctx.policy.replicas
+    return bounds.mode is Mode.AUTO and bounds.assumed_max is not None and ctx.target.replicas > bounds.assumed_max
+
+
 def bounds(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep every setting within the user's bounds, naming the schedule if one sets them."""
     replicas, found = ctx.policy.replicas, window(ctx.policy.replicas, ctx.now)
@@ -360,6 +372,7 @@ GUARDS: tuple[Callable[[DecisionContext], Iterator[Limit]], ...] = (
     restart_interval,
     full_pause,
     reachability,
+    unstated_maximum,
     bounds,
 )
 """In order of rising priority."""

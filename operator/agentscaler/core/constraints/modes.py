@@ -17,6 +17,14 @@ from agentscaler.core.model.values import replace
 _Values = TypeVar("_Values", Cache, Breaker)
 
 
+def with_existing_replicas(policy: Policy, replicas: int) -> Policy:
+    """Raise a default maximum to the size of an adopted workload, because an assumption removes no pod."""
+    bounds = policy.replicas
+    if bounds.assumed_max is None or replicas <= bounds.max:
+        return policy
+    return replace(policy, replicas=replace(bounds, max=replicas))
+
+
 def requested_replicas(policy: Policy, state: ControllerState) -> int | None:
     """Return `spec.replicas` if it changed since the last decision in Auto mode. Scaling restarts from it once."""
     replicas = policy.replicas

@@ -7,6 +7,7 @@ from math import ceil, inf
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE, REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.limits import is_above_assumed_maximum
 from agentscaler.core.constraints.schedules import unknown_zone
 from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
@@ -129,6 +130,7 @@ def conditions(
 def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: ControllerState) -> Condition:
     kind = ConditionType.SCALING_LIMITED
     lasting = (
+        (is_above_assumed_maximum(ctx), Cause.UNSTATED_MAXIMUM),
         (state.open_order is not None, Cause.NAMED_SIZE),
         (bottleneck.is_shared(ctx), Cause.SHARED_BOTTLENECK),
         (is_sized_above_objective(ctx) or (ctx.bytes_above_objective and is_memory_fixed(ctx)), Cause.FIXED_MEMORY),

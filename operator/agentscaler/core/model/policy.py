@@ -185,6 +185,8 @@ class ReplicaPolicy:
     """Set with `external_target`. Without it, as in older decision records, external demand only scales out."""
     sleep: SleepPolicy | None = None
     """Set if the regular minimum is zero, and the service gets its work through a gate."""
+    assumed_max: int | None = None
+    """The default maximum, if the user has adopted a workload without stating any."""
 
 
 @dataclass(frozen=True)
