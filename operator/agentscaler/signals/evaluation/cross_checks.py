@@ -14,12 +14,18 @@ from agentscaler.core.model.observation import Health, Signal
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.derived import running_work
 from agentscaler.signals.evaluation.readings import Reading
-from agentscaler.signals.query.cross_checks import CHECKED_SECONDS, IN_FLIGHT_FLOOR, JUMPING_PODS
+from agentscaler.signals.query.cross_checks import (
+    CHECKED_SECONDS,
+    IN_FLIGHT_FLOOR,
+    JUMPING_PODS,
+    NEW_SERIES,
+    OTHER_WORK,
+)
 
 JUMPING_COUNTERS: Final = (
     "The counters of a pod jump backwards without a restart, so rates, errors and latency are unknown. Several worker "
     "processes probably answer the scrapes in turn. Run one process in each pod, or enable the exporter's multiprocess "
-    "mode. For Python's prometheus_client, set PROMETHEUS_MULTIPROC_DIR."
+    "mode: PROMETHEUS_MULTIPROC_DIR in Python, or the cluster metrics of prom-client in Node.js."
 )
 LEAKING_GAUGE: Final = (
     "For 10 minutes, the gauge of in-flight runs has been far above what the completed runs explain, so the load is "
@@ -31,7 +37,18 @@ EARLY_TIMER: Final = (
     "exporter probably stops its timer at the headers of a streamed response, or counts only probes. Name a histogram "
     "of whole runs in spec.signals.overrides.duration and latency, or add spec.gate."
 )
+OTHER_METHOD: Final = (
+    "The pods spend more time in other requests, such as GET streams, than in POST requests, so the load is known only "
+    "in part. Run `agentscaler status NAME --overrides`, select the method and path of your runs in its output, and "
+    "apply it. If the other requests are no runs, apply it unchanged."
+)
+UNBOUNDED_LABEL: Final = (
+    "Most runs create a series of their own, which no rate counts, so the load is known only in part. The path label "
+    "probably contains IDs. Record the route instead, such as /threads/:id, or drop that label in the exporter."
+)
 
+BUSY_SHARE: Final = 0.1
+"""A pod that spends more than this share of its time in requests does work. Probes and scrapes take far less."""
 ENOUGH_RUNS: Final = 20
 """The runs that must have completed in `CHECKED_SECONDS` before their durations refute anything."""
 INSTANT_SECONDS: Final = 0.05
@@ -77,6 +94,8 @@ class Evidence:
     """Whether the gauge was found to leak in the last pass."""
     restarted_pods: int
     """The pods in which a container has recently restarted. A crash loop can look like several processes."""
+    is_recognized: bool
+    """Whether the operator has chosen the metrics. A user who names them has stated which requests are runs."""
 
     def row(self, name: str, like: S) -> float | None:
         """Return a row that comes from the same metric as a signal."""
@@ -93,13 +112,26 @@ def withdraw_impossible(signals: dict[S, Signal], evidence: Evidence) -> str:
     in_flight, durations = evidence.readings[S.IN_FLIGHT], evidence.readings[S.SERVICE_TIME]
     if in_flight.scope > durations.scope and not signals[S.IN_FLIGHT].derived:
         return ""  # The user's gauge may count other work than the preset's requests, such as background runs.
+    if evidence.is_recognized and (cause := _unseen_runs(signals, evidence)):
+        _withdraw_durations(signals, "the mapped series omit most of the work")
+        return cause
     if _stops_early(signals, evidence):
-        _withdraw_durations(signals)
+        _withdraw_durations(signals, "the timer seems to stop before the run ends")
         return EARLY_TIMER
     if _leaks(signals, evidence):
         _withdraw_gauge(signals)
         return LEAKING_GAUGE
     return ""
+
+
+def _unseen_runs(signals: Mapping[S, Signal], evidence: Evidence) -> str:
+    """Return the cause for which the mapped series omit more work than they show, or ""."""
+    if (evidence.row(NEW_SERIES, like=S.SERVICE_TIME) or 0.0) > _completed_runs(signals):
+        return UNBOUNDED_LABEL
+    seen_work = (_value(signals, S.REQUEST_RATE_300) or 0.0) * (_value(signals, S.SERVICE_TIME) or 0.0)
+    idle_work = BUSY_SHARE * (_value(signals, S.TARGETS) or 1.0)
+    other_work = evidence.row(OTHER_WORK, like=S.SERVICE_TIME) or 0.0
+    return OTHER_METHOD if other_work > max(seen_work, idle_work) else ""
 
 
 def _stops_early(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
@@ -149,9 +181,11 @@ def withdraw_counters(signals: dict[S, Signal]) -> None:
     _mark_as_lower_bounds(signals, _OF_GAUGES, "each scrape shows only one of a pod's processes")
 
 
-def _withdraw_durations(signals: dict[S, Signal]) -> None:
-    why = "the timer seems to stop before the run ends"
-    signals[S.LATENCY] = Signal(None, Health.INVALID, signals[S.LATENCY].observed_at, why)
+def _withdraw_durations(signals: dict[S, Signal], why: str) -> None:
+    if S.LATENCY in signals:
+        signals[S.LATENCY] = Signal(None, Health.INVALID, signals[S.LATENCY].observed_at, why)
+    if signals[S.IN_FLIGHT].health is Health.IDLE:
+        signals[S.IN_FLIGHT] = replace(signals[S.IN_FLIGHT], value=0.0, health=Health.PARTIAL, detail=why)
     _mark_as_lower_bounds(signals, _OF_TIMER, why)
 
 

@@ -88,6 +88,8 @@ class View:
     """Whether the in-flight gauge was found to leak in the last pass."""
     restarted_pods: int = 0
     """The pods in which a container has recently restarted, according to the API server."""
+    is_recognized: bool = False
+    """Whether the operator has chosen the object's metrics."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
@@ -214,7 +216,8 @@ def observe(
         message = template.format(", ".join(sorted(names)))
         hint = sampled and health in {Health.EMPTY, Health.STALE}
         problems.append((reason, f"{message} {interval_advice}" if hint else message))
-    if cause := withdraw_impossible(signals, Evidence(view.rows, by_signal, view.was_leaking, view.restarted_pods)):
+    evidence = Evidence(view.rows, by_signal, view.was_leaking, view.restarted_pods, view.is_recognized)
+    if cause := withdraw_impossible(signals, evidence):
         problems.insert(0, (Reason.SIGNALS_INVALID, cause))
         buckets = () if cause == JUMPING_COUNTERS else buckets
     problems += _duplicates(view, server)  # Last, because the first problem becomes the reason of the condition.

@@ -160,6 +160,7 @@ class Tick:
                 self._missing_pods(key, pods),
                 request.uid in leaking,
                 pods.restarted_pods(now),
+                request.has_builtin_overrides,
             )
             result[request.uid] = health.observe(
                 view,

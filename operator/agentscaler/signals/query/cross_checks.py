@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
-from agentscaler.catalog.metrics import Metric, MetricKind, Metrics, gauge
+from agentscaler.catalog.exporters import EXPORTERS
+from agentscaler.catalog.metrics import NEGATED, Metric, MetricKind, Metrics, counter, gauge
 from agentscaler.core.model.observation import RATE_SECONDS
 from agentscaler.signals.query.item import Item, along
 from agentscaler.signals.query.promql import Dialect
@@ -14,6 +16,14 @@ JUMPING_PODS: Final = "jumpingPods"
 """Row with the number of pods whose counter of runs has jumped backwards without a sign of a restart."""
 IN_FLIGHT_FLOOR: Final = "inFlightFloor"
 """Row with the runs that the gauges have shown throughout the last `CHECKED_SECONDS`."""
+OTHER_WORK: Final = "otherWork"
+"""Row with the mean number of open requests whose method is not that of runs."""
+NEW_SERIES: Final = "newSeries"
+"""Row with the series of runs that have appeared in the last `CHECKED_SECONDS`, in pods that have many new ones."""
+OTHER_WORK_SECONDS: Final = 300
+"""The window of `OTHER_WORK`. It is that of the rate with which the row is compared."""
+MANY_SERIES: Final = 10
+"""A pod gains fewer series than this from its usual routes and status codes."""
 CHECKED_SECONDS: Final = 600
 """The seconds that the checks look back. It is the window of the longest rate, which one jump distorts."""
 REPEATED_JUMPS: Final = 3
@@ -24,6 +34,8 @@ RESTARTED_SHARE: Final = 0.3
 """A counter that keeps more than this share of its highest value has not restarted, or lived for three scrapes."""
 FEW_RUNS: Final = 3
 """A restarted process can complete this many runs before its first scrape, whatever it completed before."""
+_METHOD_LABELS: Final = frozenset(each.method_label for each in EXPORTERS)
+"""The labels in which the known exporters record a request's method."""
 _PROCESS_START: Final = gauge("process_start_time_seconds")
 """The Unix time at which the scraped process started. Most exporters have it."""
 
@@ -59,6 +71,28 @@ def in_flight_floor(m: Metrics, d: Dialect) -> list[Item]:
     lowest = d.lowest(m.in_flight, CHECKED_SECONDS)
     lasting = f"({lowest} and {d.value(m.in_flight)} and {d.earlier(m.in_flight, CHECKED_SECONDS)})"
     return [Item(IN_FLIGHT_FLOOR, frozenset({"in_flight"}), d.per_object("sum", d.per_pod(lasting)))]
+
+
+def unseen_runs(m: Metrics, d: Dialect) -> list[Item]:
+    """Build the rows for the work that a recognized exporter records, but that its mapping does not show.
+
+    The mapping assumes the method of runs. And `rate` misses the first run of each series, which is every run if a
+    label has a new value for each request.
+    """
+    if m.duration is None:
+        return []
+    fields = frozenset({"duration"})
+    ended_runs = counter(f"{m.duration.name}_count", *m.duration.matchers)
+    new_series = d.per_pod(f"({d.value(ended_runs)} unless {d.earlier(ended_runs, CHECKED_SECONDS)})", within="count")
+    items = [Item(NEW_SERIES, fields, d.per_object("sum", f"({new_series} >= {MANY_SERIES})"))]
+    other_methods = tuple(
+        (label, NEGATED + value.removeprefix("~") if label in _METHOD_LABELS else value)
+        for label, value in m.duration.matchers
+    )
+    if other_methods != m.duration.matchers:
+        work = d.histogram_part(replace(m.duration, matchers=other_methods), "sum", d.server.window(OTHER_WORK_SECONDS))
+        items.append(Item(OTHER_WORK, fields, d.per_object("sum", d.per_pod(work))))
+    return items
 
 
 def _refusals(d: Dialect) -> str:

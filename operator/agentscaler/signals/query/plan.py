@@ -167,6 +167,7 @@ def plan(
     )
     for scope, overrides in enumerate(shared, start=1):
         mine, over = _wanted(server, by_overrides[overrides])
+        mine = replace(mine, has_recognized_metrics=overrides in builtin)
         own[overrides], queries, later = _own(
             scope, overrides, metrics, dialect, rows=rows, wanted=mine, granted=overrides in granted
         )

@@ -52,6 +52,8 @@ class Wanted:
     """Names of the agent containers. Empty: query all containers."""
     ungated_windows: tuple[int, ...] = ()
     """The windows of the objects without a gate. If there are none, the rows that only they need are omitted."""
+    has_recognized_metrics: bool = False
+    """Whether the operator has chosen the metrics of some object, and so has to check that they show its runs."""
 
 
 Family = Callable[[Metrics, Dialect, Wanted], list[Item]]
@@ -108,8 +110,10 @@ def checked_load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 
 def checked_rates(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
-    """Build the rows for the completion rates, and the row that shows whether their counters jump backwards."""
-    return _only("rates")(m, d, wanted) + (cross_checks.jumping_pods(m, d) if wanted.ungated_windows else [])
+    """Build the rows for the completion rates, and those that show whether their counters can be trusted."""
+    jumps = cross_checks.jumping_pods(m, d) if wanted.ungated_windows else []
+    unseen = cross_checks.unseen_runs(m, d) if wanted.has_recognized_metrics else []
+    return _only("rates")(m, d, wanted) + jumps + unseen
 
 
 @along
