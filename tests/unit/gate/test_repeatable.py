@@ -85,6 +85,7 @@ NETWORK = {"type": "container_auto", "network_policy": {"type": "allowlist", "al
     "members",
     [
         {"tools": []},
+        {"tools": [{"type": "openrouter:web_search"}, {"type": "browser_search"}]},
         {"tools": None, "container": None, "mcp_servers": []},
         {"tools": [FUNCTION, {"type": "custom"}, {"type": "web_search_preview_2025_03_11"}]},
         {"tools": [{"type": "namespace", "tools": [FUNCTION]}], "previous_response_id": "resp_1"},

@@ -30,7 +30,8 @@ _READ_ONLY: Final = frozenset(
     {
         *("websearch", "websearchpreview", "webfetch", "urlcontext", "filesearch", "retrieval", "videoread"),
         *("googlesearch", "googlesearchretrieval", "googlemaps", "enterprisewebsearch"),
-        *("exaaisearch", "parallelaisearch", "xsearch"),
+        *("exaaisearch", "parallelaisearch", "xsearch", "browsersearch"),
+        *("openrouter:websearch", "openrouter:webfetch", "openrouter:datetime"),
         *("toolsearch", "toolsearchtoolbm25", "toolsearchtoolregex", "programmatictoolcalling"),
         *("advisor", "cachepoint", "clock", "imagegeneration"),
     }
