@@ -193,7 +193,7 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
         (Capacity(ceiling=4), "Concurrency ceiling: 4 runs per pod; more add latency but no throughput"),
         (Capacity(proven_concurrency=12.0, curve=Curve((0.0,))), "Concurrency ceiling: none found up to 12 runs"),
         (Capacity(counted=True), "Concurrency ceiling: not known yet"),
-        (Capacity(counted=False), "Conservative sizing: The pods do not export the cohort counters"),
+        (Capacity(counted=False), "Conservative sizing: The pods' metrics do not show how many runs"),
         (
             Capacity(ceiling=4, curve=Curve(points=(Point(2, 1, 3.0), Point(4, 90, 0.0), Point(8, 20, 0.693)))),
             "RUNS IN POD SAMPLES RUN TIME 4 90 1.00x ######## <- ceiling 8 20 2.00x ################",

@@ -211,8 +211,7 @@ class Cause(Enum):
     UNSTATED_MAXIMUM = (
         Reason.BOUNDED_MAX,
         "the workload is larger than the default maximum, so its replicas stay until spec.tuning.replicas.max is set",
-        "The workload has more replicas than the default maximum, so the operator does not scale it. Set "
-        "spec.tuning.replicas.max to start scaling.",
+        "The workload exceeds the default maximum of replicas. Set spec.tuning.replicas.max to start scaling.",
     )
     OTHER_WRITER = Reason.HOLDING_CONFLICT, "another controller or user is setting the replica count"
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"

@@ -18,7 +18,7 @@ from agentscaler.core.model.policy import Mode
 MEMORY_DELAY_SECONDS = 180.0
 """The kubelet's metrics of a new pod can arrive this long after the pod's own."""
 _OF_RUNS = {
-    Objective.LATENCY: "Map a histogram with buckets near the target in spec.signals.overrides.latency",
+    Objective.LATENCY: "Give the histogram buckets around the target, or map another in spec.signals.overrides.latency",
     Objective.ERROR_RATE: "Map counters in spec.signals.overrides.requests and failedRequests",
 }
 _TIMED_OUT = "The scrapes of some pods time out, as they do when runs wait for a thread."
@@ -78,7 +78,8 @@ def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
         return
     targets = misses.targets(ctx)
     if ctx.is_load_unknown:
-        yield from ((name, "See the MetricsAvailable condition.") for name in targets)
+        # Memory has another source, and only a gate or the agent contract measures a queue.
+        yield from ((name, "See the MetricsAvailable condition.") for name in _OF_RUNS if name in targets)
         return
     if scrapes.timed_out_pods(ctx):
         yield from ((name, _TIMED_OUT) for name in _OF_RUNS if name in targets)

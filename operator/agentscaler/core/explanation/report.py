@@ -32,7 +32,7 @@ from agentscaler.core.sizing.workers import background_runs_per_pod
 IDLE_SHARE = 0.4
 """The diagnosis is Oversized if the runs are below this share of what the pods can take. It does not affect scaling."""
 UNMEASURED = (
-    "The pods do not export the cohort counters, so their concurrency ceiling cannot be measured. "
+    "The pods' metrics do not show how many runs a pod can serve at once. "
     "Unless their capacity is stated, they are sized for what they were seen to hold, and scale in by small steps. "
     "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
     "or use a current gate or client library."
