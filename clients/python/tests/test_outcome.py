@@ -74,6 +74,7 @@ CASES = {
     "Agno result": (500, body({"run_id": "r", "status": "ERROR", "messages": [LONG]})),
     "Agno guardrail": (400, stream({"event": "TeamRunError", "error_type": "input_check_error"})),
     "ADK stream": (500, stream(ADK_TEXT, ADK_ERROR)),
+    "ADK stream with a callback": (500, stream(ADK_ERROR, {"invocationId": "i", "actions": {"stateDelta": {"a": 1}}})),
     "ADK result": (500, body([ADK_TEXT, ADK_ERROR])),
     "long ADK result": (500, body([ADK_TEXT | {"content": LONG}, ADK_TEXT, ADK_ERROR])),
     "long ADK recovery": (200, body([ADK_ERROR, ADK_TEXT | {"content": LONG}])),

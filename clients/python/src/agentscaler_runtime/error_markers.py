@@ -95,6 +95,8 @@ def verdict(value: object, event: str | None) -> int | None:
             return None
         case str(), {"done": True} | {"choices": []}:
             return None
+        case str(), {"invocationId": _, **others} if not others.get("content"):
+            return None  # A callback of ADK has only changed the state.
     return None if event and _CLOSING.fullmatch(event) else SUCCEEDED
 
 
