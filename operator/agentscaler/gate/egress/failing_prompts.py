@@ -24,6 +24,7 @@ CURES_IN_AN_OUTAGE: Final = 8
 @dataclass(slots=True)
 class _Failures:
     first_at: float
+    last_at: float
     count: int = 0
 
 
@@ -56,10 +57,15 @@ class FailingPrompts:
     def __bool__(self) -> bool:
         return bool(self._failures)
 
-    def failed(self, prompt: Hashable, now: float) -> None:
-        """Record a server error that no open circuit breaker explains."""
-        failures = self._failures.get(prompt) or _Failures(now)
-        failures.count += 1
+    def failed(self, prompt: Hashable, sent_at: float, now: float) -> None:
+        """Record a server error that no open circuit breaker explains.
+
+        Concurrent attempts count once. Many clients can send the same prompt, and errors return before any success.
+        """
+        failures = self._failures.get(prompt) or _Failures(first_at=now, last_at=sent_at)
+        if sent_at >= failures.last_at:
+            failures.count += 1
+            failures.last_at = now
         self._failures[prompt] = failures
 
     def succeeded(self, prompt: Hashable) -> bool:

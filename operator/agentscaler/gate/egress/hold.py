@@ -309,7 +309,7 @@ class Hold:
         if status in _AMBIGUOUS and self.is_repeatable:
             self._holds.suspects[self._identity()] = None
         if status not in (None, 429) and self.is_repeatable and not self._was_open:
-            self._holds.failing_prompts.failed(self._identity(), now)
+            self._holds.failing_prompts.failed(self._identity(), self._sent_at, now)
         self._status, self._failed_at = status, now
         turn.failures += 1
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
