@@ -51,14 +51,14 @@ def render(
     for setting in adapter.settings:
         if not setting.written or (_is_optional(document, setting) and not document.has(setting.path[:-1])):
             continue
-        if derive.value(setting, settings, entry_bytes, None) is None:
+        most_workers = None if restart or setting.hot else _most_workers(setting, settings, pools)
+        if most_workers is None and derive.value(setting, settings, entry_bytes, None) is None:
             continue  # Not tuned, so the value in the file does not matter.
         if not (restart or setting.hot) and not _is_readable(adapter, document, setting, base):
             withheld.append(setting)
             continue
         present = _present(adapter, document, setting, base)
         stated = present if present is not None else _default(setting)
-        most_workers = None if restart or setting.hot else _most_workers(setting, settings, pools)
         if most_workers is None:
             wanted = derive.value(setting, settings, entry_bytes, stated)
         else:

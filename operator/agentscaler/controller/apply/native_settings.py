@@ -9,6 +9,7 @@ from typing import Any
 from agentscaler.api.gate import Gate
 from agentscaler.controller.apply.file_worker import FileWorker
 from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, Settings
 from agentscaler.frameworks import derive
 from agentscaler.frameworks.adapter import Adapter, Setting
@@ -76,7 +77,10 @@ async def native(
         kept = await worker.entry_bytes(namespace, adapter, last_good, last.cache.max_bytes, restart=restart)
     entry_bytes = derive.mean_entry(_learned_entry_bytes(inputs.observation), kept, adapter.entry_bytes)
     settings = replace(settings, replicas=0)  # no file contains the replica count
-    pools = Pools(inputs.resolved.policy.workers.max, behind_gate=_gate_limits_runs(inputs, spec.gate))
+    workers = inputs.resolved.policy.workers
+    # The first pod starts before the workers are known, and it never reads its pools again.
+    gets_workers = workers.mode is Mode.AUTO or settings.workers is not None
+    pools = Pools(workers.max, behind_gate=_gate_limits_runs(inputs, spec.gate)) if gets_workers else None
     rendered = partial(
         worker.render, namespace, adapter, settings, entry_bytes=entry_bytes, restart=restart, pools=pools
     )
@@ -100,7 +104,7 @@ async def native(
     return NativeFile(adapter.file, text, based=True, facts=wrong)
 
 
-def _shadowed(inputs: Inputs, adapter: Adapter, pools: Pools, *, restart: bool) -> tuple[str, ...]:
+def _shadowed(inputs: Inputs, adapter: Adapter, pools: Pools | None, *, restart: bool) -> tuple[str, ...]:
     """Return the container's env variables that may override the file. Adopted Deployments are not checked.
 
     A setting that is not written, because the agent reads it only at startup, is the user's to set in either place.
@@ -112,7 +116,7 @@ def _shadowed(inputs: Inputs, adapter: Adapter, pools: Pools, *, restart: bool) 
     variables = (
         adapter.variable(setting)
         for setting in adapter.settings
-        if setting.written and (setting.hot or restart or setting.is_pool(behind_gate=pools.behind_gate))
+        if setting.written and (setting.hot or restart or (pools and setting.is_pool(behind_gate=pools.behind_gate)))
     )
     return tuple(variable for variable in variables if variable.lower() in variable_names)
 
