@@ -20,8 +20,8 @@ from tests.support.signals.exporters import Model, Requests, lines
 from tests.support.signals.stage import server
 
 SCRAPE_SECONDS = 5
-PATIENCE_SECONDS = 900
-"""How long a condition may take on the stage's clock."""
+PATIENCE_SECONDS = 1800
+"""How long a condition may take on the stage's clock. Without a gauge or a recent run, a scale-in waits for 960 s."""
 RUN_SECONDS = 4.0
 OBJECTIVES = {"latency": {"quantile": "0.95", "targetMilliseconds": 30000}}
 
