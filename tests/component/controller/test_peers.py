@@ -118,7 +118,8 @@ async def test_adopted_gate_gets_sharing_by_a_patch(stage: Stage) -> None:
     assert made["metadata"]["ownerReferences"][0]["uid"] == stage.deployment("theirs")["metadata"]["uid"]
     patch()
     (gate,) = stage.deployment("theirs")["spec"]["template"]["spec"]["initContainers"]
-    assert (gate["image"], gate["args"][-1]) == ("gate:2", "--peers=one-peers:15080")
+    assert gate["image"] == "gate:2"
+    assert "--peers=one-peers:15080" in gate["args"]
     stage.agents.values |= CONNECTED
     await reported(stage, "PeersConnected")
 

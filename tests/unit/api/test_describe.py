@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
 from agentscaler.api.spec import parse_spec
@@ -51,4 +53,8 @@ def test_description_parses_as_an_equivalent_spec(case: Case) -> None:
         | {key: described[key] for key in ("objectives", "signals", "tuning", "jobs") if key in described}
         | {key: described[key] for key in ("statefulness", "pausedScaleIn", "pausedScaleOut")}
     )
-    assert resolve(again).policy == resolve(spec).policy
+    policy = resolve(spec).policy
+    if spec.scale_target_ref is not None:
+        # The description states the maximum and the settings that were only assumed for an adopted workload.
+        policy = replace(policy, replicas=replace(policy.replicas, assumed_max=None), unconfirmed=())
+    assert resolve(again).policy == policy

@@ -368,5 +368,7 @@ def test_ci_does_not_compile_keda():
         "keda",
         "keda-adapter",
         "openai-go-agent",
+        "prometheus-config-reloader",
+        "prometheus-operator",
         "rust-agent",
     }
