@@ -112,6 +112,14 @@ def test_a_service_returns_to_its_served_load_after_a_burst_without_steps():
     assert min(service.run(600).replicas(since=1200)) <= 4
 
 
+def test_a_load_that_returns_after_a_quiet_time_gets_the_pods_that_served_it():
+    service = Threaded(0.5, threads=4, pods=3, seconds=12.0, has_gauge=False).run(1500)
+    service.rate = 0.0
+    assert service.run(1500).replicas()[-1] == 1
+    service.rate = 0.5
+    assert service.run(900).failed_share(since=3000) < 0.1
+
+
 def test_a_restart_keeps_the_evidence():
     service = Threaded(2.0, threads=4, pods=12).run(900)
     restored = stored_state.decode(stored_state.encode(service.state))

@@ -106,11 +106,20 @@ def earned_runs(served: ServedLoad) -> float:
 
 
 def replicas_for_growth(ctx: DecisionContext) -> int:
-    """Return the replicas that keep a growing load within one step of the served load, if that exceeds the default."""
+    """Return the replicas that keep a growing load within one step of the served load.
+
+    A load that returns gets the pods that have served it. Beyond those, a low served load says little, so each pod is
+    planned for at least the default.
+    """
     served = ctx.state.served
     if not ctx.has_unknown_capacity or ctx.work is None or served.step is not None:
         return 0
-    return ceil(mean_load(ctx) / max(STEP * served.runs_per_pod, DEFAULT_WORKERS))
+    served_runs = max(served.runs_per_pod, experiment.MIN_CONCURRENCY)
+    most_runs = STEP * served_runs
+    as_before = min(ceil(mean_load(ctx) / most_runs), round(served.total_runs / served_runs))
+    for_default = ceil(mean_load(ctx) / max(most_runs, DEFAULT_WORKERS))
+    # The earlier count only adds pods. Keeping them too would shorten each step of a scale-in.
+    return max(as_before, for_default) if as_before > ctx.current.replicas else for_default
 
 
 def _replicas_for_served_load(ctx: DecisionContext, served: ServedLoad) -> int:
@@ -122,7 +131,11 @@ def _for_version(ctx: DecisionContext) -> ServedLoad:
     version = ctx.target.version
     if not version or version == served.version:
         return served
-    return ServedLoad(KEPT_AFTER_RELEASE * served.runs_per_pod, version=version)
+    return ServedLoad(
+        runs_per_pod=KEPT_AFTER_RELEASE * served.runs_per_pod,
+        total_runs=KEPT_AFTER_RELEASE * served.total_runs,  # a release alone adds no pods
+        version=version,
+    )
 
 
 def _with_new_step(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
@@ -161,7 +174,12 @@ def _with_period(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
         served = replace(served, run_seconds=run_seconds(ctx))
     elif run_seconds(ctx) > EARNING_SLOWDOWN * served.run_seconds:
         return replace(served, may_step=False)
-    return replace(served, runs_per_pod=max(served.runs_per_pod, period.lowest_runs_per_pod), may_step=True)
+    return replace(
+        served,
+        runs_per_pod=max(served.runs_per_pod, period.lowest_runs_per_pod),
+        total_runs=max(served.total_runs, period.lowest_runs_per_pod * ctx.serving_pods),
+        may_step=True,
+    )
 
 
 def _period_seconds(ctx: DecisionContext) -> float:
