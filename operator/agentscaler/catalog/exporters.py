@@ -189,6 +189,12 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
     ),
     _PROMHTTP,
     replace(_PROMHTTP, counters=("http_requests_total", "api_requests_total")),
+    *(  # Handwritten middleware has the same names, but rarely promhttp's labels.
+        replace(
+            _PROMHTTP, counters=("http_requests_total",), identified_by=(label,), status_label=label, path_label="path"
+        )
+        for label in ("status", "status_code")
+    ),
     *_opentelemetry(
         *(
             Exporter(

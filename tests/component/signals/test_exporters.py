@@ -69,6 +69,7 @@ CASES = {
         exporters.prometheus_net, "prometheus-net", ("exception as status 200",), latency=3.9936, in_flight=GAUGE
     ),
     "go": Case(exporters.promhttp, "promhttp", latency=OF_ALL_RUNS, in_flight=GAUGE),
+    "go-middleware": Case(exporters.go_middleware, "promhttp", ("seems to count scrapes",), latency=OF_ALL_RUNS),
     "istio": Case(exporters.istio, "istio"),
     "linkerd": Case(exporters.linkerd, "linkerd", ("only until its headers",)),
     "flask-in-istio": Case(exporters.together(exporters.istio, exporters.flask), "prometheus-flask-exporter"),

@@ -128,6 +128,15 @@ def promhttp(requests: Sequence[Requests], in_flight: float) -> Iterator[Sample]
         yield from timed("request_duration_seconds", {"handler": each.path, "method": method}, each, LONG_BOUNDS)
 
 
+def go_middleware(requests: Sequence[Requests], in_flight: float) -> Iterator[Sample]:
+    """The middleware that most Go services write themselves."""
+    yield "http_requests_in_flight", {}, in_flight
+    for each in requests:
+        labels = {"method": each.method, "path": each.path}
+        yield "http_requests_total", labels | {"status": str(each.status)}, each.count
+        yield from timed("http_request_duration_seconds", labels, each, LONG_BOUNDS)
+
+
 def istio(requests: Sequence[Requests], _: float) -> Iterator[Sample]:
     """Probes and scrapes bypass the proxy. Each run makes one outbound call."""
     for each in requests:
