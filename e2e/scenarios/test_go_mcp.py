@@ -52,5 +52,6 @@ def test_the_first_manifest_serves_a_go_mcp_server_through_its_service(cluster: 
     def metric(name: str) -> float:
         return cluster.metric(namespace, pod["metadata"]["name"], name, port=METRICS_PORT)
 
-    assert [metric(f'agent_requests_total{{status="{each}"}}') for each in ("success", "error")] == [1, 1]
+    assert [metric(f'agent_requests_total{{status="{each}"}}') for each in ("success", "error")] == [2, 0]
+    assert metric("agent_tool_errors_total") == 1  # Go's SDK marks no error of a tool as a crash
     assert metric("agent_bypassing_connections") == 0
