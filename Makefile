@@ -22,7 +22,7 @@ LEAK := e2e/scenarios/test_leak_lifetimes.py
 UPGRADE := e2e/scenarios/test_upgrade.py
 FAIR := e2e/scenarios/test_fair_queue.py
 OBJECTIVES := e2e/scenarios/test_objectives_defaults.py
-FULL_PODS := e2e/scenarios/test_full_pods.py e2e/scenarios/test_full_pods_defaults.py
+FULL_PODS := e2e/scenarios/test_full_pods_defaults.py
 TUNING := e2e/scenarios/test_tuning.py
 DRAIN := e2e/scenarios/test_drain.py
 DAY_TWO := e2e/scenarios/test_day_two.py
@@ -108,7 +108,7 @@ search: setup ## Run the property tests of the core with new random examples (EF
 	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/core/test_state.py tests/unit/core/test_external.py tests/unit/core/test_schedules.py
 
 e2e: tools ## Run the scenarios on kind (needs Docker, or root and docker.io; FULL=1 adds e2e-frameworks)
-	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(OBJECTIVES) $(addprefix --ignore=,$(FULL_PODS)) --ignore=$(TUNING) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
+	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(OBJECTIVES) --ignore=$(FULL_PODS) --ignore=$(TUNING) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
 
 e2e-frameworks: tools ## Run one agent per framework, and LangGraph, Go and Node.js services, behind the gate on kind
 	$(BIN)/python -m pytest --capture=sys --verbose $(FRAMEWORKS)
@@ -128,7 +128,7 @@ e2e-fair: tools ## Scale out for one client's batch on kind while other users ke
 e2e-objectives: tools ## Meet latency, error and memory objectives without a gate on kind, with default settings (about 20 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(OBJECTIVES)
 
-e2e-full-pods: tools ## Scale blocking, threaded and asynchronous services without a gate on kind, in a short form and with default settings (about 40 minutes)
+e2e-full-pods: tools ## Scale blocking, threaded and asynchronous services without a gate on kind, with default settings (about 30 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(FULL_PODS)
 
 e2e-tuning: tools ## Tune the cache for a repeated job, and the breaker in waves of 502s, on kind (about 12 minutes)
