@@ -66,7 +66,8 @@ class _Mapper:
     @property
     def is_present(self) -> bool:
         """Whether the pods have this exporter."""
-        exporter, series = self._exporter, self._inventory.series
+        exporter = self._exporter
+        series = self._inventory.series
         if exporter.marker in series:
             return True
         is_identified = any(set(exporter.identified_by) <= labels.keys() for labels in series.get(self._counter, ()))
@@ -74,7 +75,8 @@ class _Mapper:
 
     def recognition(self) -> Recognition:
         """Map the inputs."""
-        exporter, latency = self._exporter, self._latency_histogram()
+        exporter = self._exporter
+        latency = self._latency_histogram()
         has_status = not exporter.counters or bool(self._inventory.values(latency, exporter.status_label))
         succeeded = {exporter.status_label: exporter.succeeded} if has_status else {}
         kind = "Counter" if exporter.counters else "Histogram"
@@ -101,7 +103,8 @@ class _Mapper:
         return {**dict(self._exporter.matchers), **self._without_probes(metric)}
 
     def _without_probes(self, metric: str) -> dict[str, str]:
-        exporter, inventory = self._exporter, self._inventory
+        exporter = self._exporter
+        inventory = self._inventory
         if metric == exporter.plain_histogram:
             return {}
         # A metric without series is expected to get the exporter's usual labels.
@@ -119,7 +122,8 @@ class _Mapper:
         return self._inventory.highest_bounds.get(histogram, 0.0) * float(self._exporter.scale or 1)
 
     def _latency_histogram(self) -> str:
-        plain, highest = self._exporter.plain_histogram, self._highest_seconds(self._histogram)
+        plain = self._exporter.plain_histogram
+        highest = self._highest_seconds(self._histogram)
         is_too_low = self._target_seconds is not None and highest < self._target_seconds
         return plain if is_too_low and self._highest_seconds(plain) > highest else self._histogram
 
@@ -137,7 +141,8 @@ class _Mapper:
         return not matchers or not all(_matches(labels, matchers) for labels in counted)
 
     def _warnings(self, latency: str) -> Iterator[tuple[str, str]]:
-        exporter, target = self._exporter, self._target_seconds
+        exporter = self._exporter
+        target = self._target_seconds
         highest = self._highest_seconds(latency)
         if target is not None and latency in self._inventory.series and highest < target:
             problem = f"The buckets of {latency} end at {highest:g} s, below the latency target of {target:g} s."

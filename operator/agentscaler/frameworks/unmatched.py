@@ -30,7 +30,8 @@ def unmatched(name: str, override: Override, selection: Selection) -> str:
     head = f"{OVERRIDES_PATH}.{name} matches no series"
     if selection.existing_name:
         return f"{head}: the pods export no {_described(override)}. Write metric: {selection.existing_name}."
-    values, labels = selection.values, selection.unmatched_labels
+    values = selection.values
+    labels = selection.unmatched_labels
     if name == "failedRequests":  # A service without failures has no such series, but it has their labels.
         absent = [label for label in labels if values is not None and not values[label]]
         labels = tuple(label for label, value in _matchers(override, absent) if value != "~.+")

@@ -97,7 +97,8 @@ def with_metrics(spec: AgentDeploymentSpec, found: FoundMetrics | None) -> Agent
     """Return the spec as if the user had written what the operator has found."""
     if found is None or not applies(spec, found):
         return spec
-    signals, tuning = spec.signals or Signals(), spec.tuning or Tuning()
+    signals = spec.signals or Signals()
+    tuning = spec.tuning or Tuning()
     workers = tuning.workers or Workers()
     mode = (workers.mode or "Auto") if workers.variable else "Off"
     overrides = {**(signals.overrides or {}), **inputs_of(spec, found)}
@@ -154,7 +155,8 @@ def _configures_settings(spec: AgentDeploymentSpec) -> bool:
 
 def _failures_among(requests: Override, recognized: Mapping[str, Override]) -> Override | None:
     """Select the failed ones among the user's runs. The exporter's own selection would give a ratio of other runs."""
-    ended, failed = recognized["requests"], recognized["failedRequests"]
+    ended = recognized["requests"]
+    failed = recognized["failedRequests"]
     of_status = dict((failed.matchers or {}).items() - (ended.matchers or {}).items())
     own = requests.matchers or {}
     if requests.metric != failed.metric or own.keys() & of_status.keys() or len(own) >= MAX_MATCHERS:

@@ -123,7 +123,8 @@ class Discovery:
         self._queries.close()
 
     def _is_due(self, tracked: TrackedObject, reading: Reading, now: float) -> bool:
-        live, seen = reading.live, reading.observation
+        live = reading.live
+        seen = reading.observation
         # During a rollout, the old pods and the new ones may have different exporters.
         if live.workload is None or live.workload.rolling_out:
             return False
@@ -144,7 +145,8 @@ class Discovery:
 
     def _search(self, tracked: TrackedObject, version: str) -> _Search:
         """Return the search for an object's current release and spec. The status shows whether it is already over."""
-        record, found = tracked.record, tracked.found_metrics
+        record = tracked.record
+        found = tracked.found_metrics
         search = self._searches.get(record.uid)
         if search is None or search.subject != (version, record.generation):
             fingerprint = _fingerprint(tracked, version)

@@ -305,7 +305,8 @@ def _with_ceiling(ctx: DecisionContext, leak: Leak | None, room: float) -> Leak 
     steps = ctx.state.climb.steps
     if not steps or ctx.target.rolling_out:
         return leak
-    level, step = steps[-1].held_bytes, STEP_SHARE * room
+    level = steps[-1].held_bytes
+    step = STEP_SHARE * room
     if leak is not None and 0 < leak.ceiling_bytes < level - 2 * step:
         leak = replace(leak, ceiling_bytes=0.0)  # The pod has grown beyond it, so the failures had another cause.
     if level < SUSPECT_SHARE * room or not ceiling.fails_like_a_broken_pod(ctx):
@@ -321,7 +322,8 @@ def _before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], room: float)
 
     Runs can begin to fail long after the growth has ended, because a runtime first reuses the memory of its garbage.
     """
-    last, rise = steps[-1], RISE_SHARE * room
+    last = steps[-1]
+    rise = RISE_SHARE * room
     if not 0 < ceiling.NEAR_SHARE * ctx.state.usage.plateau_bytes <= last.held_bytes:
         return None
     first = next((each for each in reversed(steps) if each.held_bytes <= last.held_bytes - rise), None)
