@@ -13,7 +13,7 @@ from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.core.model.policy import JobPolicy, PodMetrics, Policy, QueuePolicy, RunningJobs
 from agentscaler.core.model.settings import SettingName
 from agentscaler.frameworks.preset import Preset
-from agentscaler.policy import choices, mapping
+from agentscaler.policy import choices
 
 _LOAD: Final = frozenset({"inFlight", "requests"})
 """The overrides that show that the pods export their load."""
@@ -50,10 +50,7 @@ def completed(policy: Policy, spec: AgentDeploymentSpec, preset: Preset) -> Poli
             idles=policy.replicas.min == 0,
             counts_reserved=built_in is not None and built_in.includes_reserved,
         )
-    # The pods of a bare manifest usually turn out to export only request metrics.
-    is_bare = spec.scale_target_ref is not None and spec.delivery is None and mapping.may_recognize(spec)
-    may_lack_settings = (is_plain or is_bare) and preset.adapter is None
-    settings = (SettingName.CACHE, SettingName.CIRCUIT_BREAKER) if may_lack_settings else ()
+    settings = (SettingName.CACHE, SettingName.CIRCUIT_BREAKER) if is_plain and preset.adapter is None else ()
     return replace(
         policy,
         replicas=replace(policy.replicas, queue=queue, assumed_max=_assumed_max(policy, spec)),
