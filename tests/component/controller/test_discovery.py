@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from agentscaler.cli import app
 from agentscaler.controller.observe import discovery, wrong_framework
-from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
@@ -229,6 +229,24 @@ async def test_an_override_that_matches_nothing_names_the_values_that_exist(stag
     latency["metric"] = "request_duration_seconds"
     stage.adopt("one", signals={"overrides": {"requests": requests, "latency": latency}}, **more)
     await stage.until(lambda: "warnings" not in stage.metrics() and is_fresh(stage), "the corrected override")
+
+
+async def test_overrides_that_have_matched_get_no_warning_from_a_new_pod_without_runs(stage: ScrapedStage) -> None:
+    await serve(stage, "flask", rate=1)
+    requests = {"metric": "flask_http_request_total", "kind": "Counter", "matchers": {"method": "POST"}}
+    stage.adopt("one", signals={"overrides": {"requests": requests}})
+    await until_confirmed(stage, FLASK)
+    warnings = stage.metrics().get("warnings")
+    looks = stage.looks
+
+    stage.services["one"].rate = 0
+    stage.cluster.request("DELETE", f"{PODS.path(stage.namespace)}?labelSelector=app=one").raise_for_status()
+    await stage.until_rolled_out()
+    stage.now += NIGHT_SECONDS
+    stage.scrape(130)
+    await stage.until(lambda: stage.looks > looks, "a look at the new pod")
+    await stage.tick(4)
+    assert stage.metrics().get("warnings") == warnings
 
 
 async def test_a_named_framework_goes_first_and_the_message_says_how_to_change_that(stage: ScrapedStage) -> None:

@@ -59,6 +59,8 @@ class _Search:
     is_over: bool
     is_due: bool
     """Whether something has happened that needs a look, even if the service is quiet."""
+    have_overrides_matched: bool
+    """Whether every override has selected series. New pods lack those until their first run, which is no mistake."""
     needs_pods: bool = False
     names: Names = None
     """The metric names that the pods had when the mapped series were last missing."""
@@ -151,7 +153,8 @@ class Discovery:
         if search is None or search.subject != (version, record.generation):
             fingerprint = _fingerprint(tracked, version)
             is_over = found is not None and found.confirmed_for == fingerprint
-            search = _Search((version, record.generation), fingerprint, is_over=is_over, is_due=not is_over)
+            subject = (version, record.generation)
+            search = _Search(subject, fingerprint, is_over=is_over, is_due=not is_over, have_overrides_matched=is_over)
             self._searches[record.uid] = search
         return search
 
@@ -179,7 +182,8 @@ class Discovery:
             search.is_over = True
             return
         best = recognize(inventory, request.latency_target_seconds)
-        misses = _misses(check, selections)
+        misses = () if search.have_overrides_matched else _misses(check, selections)
+        search.have_overrides_matched = not misses
         if best is not None:
             is_certain = best.has_runs and (not best.exporter.is_sidecar or search.has_waited(now))
         else:
