@@ -230,6 +230,7 @@ def _print_status(
             screen.print()
             screen.print(*lines, sep="\n")
         screen.print()
+        screen.print("Signals at the last status update. `agentscaler explain` shows their current values.")
         screen.print(signal_table(objects[0]))
 
 

@@ -35,8 +35,9 @@ def test_explain_begins_with_each_objective_its_value_and_the_response():
 
 def test_a_decision_record_gives_current_values():
     values = {"latency": 12.0, "errorRatio": 0.01, "memoryMaxBytes": 2**29}
+    signals = {name: {"value": value, "health": "Fresh"} for name, value in values.items()}
     record = {
-        "observation": {"signals": {name: {"value": value} for name, value in values.items()}},
+        "observation": {"signals": signals | {"queueWait": {"value": None, "health": "Empty"}}},
         "target": {"memory_limit_bytes": 2**30},
         "decision": {"conditions": [{"type": "ObjectivesMet", "message": "No objective is missed."}]},
     }

@@ -12,6 +12,7 @@ from agentscaler.api.conditions import ConditionType
 from agentscaler.cli.common.formatting import DASH, plain_table, quantity
 from agentscaler.core.estimators.slo.misses import SIGNALS
 from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.observation import Health
 
 
 class ObjectiveRow(NamedTuple):
@@ -32,10 +33,12 @@ def objective_rows(status: Mapping[str, Any], record: Mapping[str, Any] | None =
     conditions = (record["decision"] if record else status).get("conditions") or ()
     message = next((each["message"] for each in conditions if each["type"] == ConditionType.OBJECTIVES_MET), None)
     given = (status.get("effective") or {}).get("objectives") or {}
+    # Every object has a default objective for queue wait, but only a gate or the agent contract measures it.
+    has_queue = signals.get(SIGNALS[Objective.QUEUE_WAIT], {}).get("health", Health.EMPTY) != Health.EMPTY
     return tuple(
         _row(name, given[name], signals.get(signal, {}).get("value"), limit, message)
         for name, signal in SIGNALS.items()
-        if name in given and message and (name is not Objective.QUEUE_WAIT or signal in signals)
+        if name in given and message and (name is not Objective.QUEUE_WAIT or has_queue)
     )
 
 
