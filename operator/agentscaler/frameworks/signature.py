@@ -39,8 +39,8 @@ def unread_work(metrics: Sequence[str]) -> str:
     """Build the message for pods that record work in some metrics, while the mapped ones show no run."""
     return (
         f"The pods record work in {', '.join(metrics[:_MAX_NAMES])}, but the metrics that the operator reads show no "
-        "run. By default, only POST requests are runs. Give the right metric names and label values in "
-        f"spec.signals.overrides, or {GATE}."
+        "run. By default, only POST requests are runs, so GET streams are not counted. Give the right metric names and "
+        f"label values in spec.signals.overrides, or {GATE}."
     )
 
 

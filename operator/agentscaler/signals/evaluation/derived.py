@@ -33,6 +33,9 @@ def derive(signals: dict[SignalName, Signal], readings: Mapping[SignalName, Read
     foreign = readings[SignalName.IN_FLIGHT].scope == 1
     if signals[SignalName.IN_FLIGHT].health is Health.EMPTY and (work := running_work(signals)) is not None:
         signals[SignalName.IN_FLIGHT] = work
+        if SignalName.PODS_REPORTING in signals and signals[SignalName.PODS_REPORTING].health is Health.STALE:
+            # The count of pods takes its age from the gauge, which these pods have never had.
+            signals[SignalName.PODS_REPORTING] = Signal(None, Health.EMPTY, None, "no pod has a gauge of runs")
         foreign = True
     for name in QUEUE_SIGNALS:
         queue = readings.get(name)
