@@ -31,6 +31,10 @@ class Case:
     counts_probes: bool = False
     metric: str = ""
     """The name of the latency histogram, if the case is about its spelling."""
+    routes: tuple[str, ...] = ("POST /run",)
+    """The requests of one run. `{number}` stands for the number of the run."""
+    hold: str = ""
+    """A part of the expected message, if the mapped metrics omit most of the work."""
 
 
 def opentelemetry(metric: str, *, is_stable: bool = True, **options: Any) -> Case:
@@ -103,10 +107,29 @@ CASES = {
     "express-fixed": Case(
         "express", "express-prom-bundle", (0, 3), options={"includeMethod": True, "buckets": BUCKETS}
     ),
+    "express-streams": Case(
+        "express",
+        "express-prom-bundle",
+        None,
+        options={"includeMethod": True, "includePath": True, "buckets": BUCKETS},
+        routes=("POST /start", "GET /run"),
+        hold="more time in other requests, such as GET streams",
+    ),
+    "express-ids": Case(
+        "express",
+        "express-prom-bundle",
+        None,
+        options={"includeMethod": True, "includePath": True, "buckets": BUCKETS},
+        routes=("POST /threads/thread_x{number}/run",),
+        hold="The path label probably contains IDs",
+    ),
     "go": Case("go", "promhttp", (0.5, 1), ("Set Buckets: []float64{3, 7.5, 15, 30, 60, 120}",), has_gauge=True),
     "go-fixed": Case("go", "promhttp", (0, 3), options={"Buckets": BUCKETS}, has_gauge=True),
     "go-native": Case(
         "go", "promhttp", (0.55, 0.75), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
+    ),
+    "go-by-hand": Case(
+        "go", "promhttp", (3, 7.5), options={"Buckets": BUCKETS}, variables={"STATUS_LABEL": "status"}, has_gauge=True
     ),
     "spring": Case(
         "spring",

@@ -102,25 +102,28 @@ def service(case: Case, command: Command, pod: str, port: int, *, prometheus: Pr
     return Process([*command, *case.arguments], log, env=variables | case.variables)
 
 
-async def under_load(ports: list[int], read: Callable[[], Results]) -> Results:
-    """Send runs and probes at constant rates, and read the results before the load ends."""
+async def under_load(cases: dict[int, Case], read: Callable[[], Results]) -> Results:
+    """Send runs and probes at constant rates to each case's port. Read the results before the load ends."""
 
     async def send(method: str, url: str) -> None:
         async with session.request(method, url) as response:
             await response.read()
 
-    async def repeat(rate: float, method: str, paths: list[str]) -> None:
-        for number, path in zip(count(), cycle(paths)):
+    async def repeat(rate: float, routes_of: Callable[[Case], tuple[str, ...]], queries: list[str]) -> None:
+        for number, query in zip(count(), cycle(queries)):
             await asyncio.sleep(start + number / rate - time.time())
-            for port in ports:
-                tasks.create_task(send(method, f"http://127.0.0.1:{port}{path}"))
+            for port, case in cases.items():
+                for route in routes_of(case):
+                    method, path = route.format(number=number).split()
+                    tasks.create_task(send(method, f"http://127.0.0.1:{port}{path}{query}"))
 
     start = time.time()
     connector = aiohttp.TCPConnector(limit=0, force_close=True)
     async with aiohttp.ClientSession(connector=connector) as session, asyncio.TaskGroup() as tasks:
-        runs = [f"/run?status={status}&seconds={seconds}" for status, seconds in RUNS]
+        runs = [f"?status={status}&seconds={seconds}" for status, seconds in RUNS]
         loads = [
-            tasks.create_task(each) for each in (repeat(RUN_RATE, "POST", runs), repeat(PROBE_RATE, "GET", ["/health"]))
+            tasks.create_task(repeat(RUN_RATE, lambda case: case.routes, runs)),
+            tasks.create_task(repeat(PROBE_RATE, lambda _: ("GET /health",), [""])),
         ]
         await asyncio.sleep(LOAD_SECONDS)
         results = await asyncio.to_thread(read)
@@ -155,10 +158,18 @@ def results(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
             last = max(records, key=lambda each: each["now"])
             return cluster.get(AGENT_DEPLOYMENTS.path(NAMESPACE, name))["status"], last["observation"]["signals"]
 
-        return asyncio.run(under_load(list(ports.values()), lambda: {name: result(name) for name in cases}))
+        by_port = {ports[name]: case for name, case in cases.items()}
+        return asyncio.run(under_load(by_port, lambda: {name: result(name) for name in cases}))
 
 
-@pytest.mark.parametrize("name", CASES)
+@pytest.mark.parametrize("name", [name for name, case in CASES.items() if case.hold])
+def test_work_that_the_mapping_omits_is_reported_and_removes_no_pod(results: Results, name: str) -> None:
+    status, signals = results[name]
+    assert CASES[name].hold in {each["type"]: each["message"] for each in status["conditions"]}["MetricsAvailable"]
+    assert signals["inFlight"]["health"] == "Partial"
+
+
+@pytest.mark.parametrize("name", [name for name, case in CASES.items() if not case.hold])
 def test_exporter(results: Results, name: str) -> None:
     case = CASES[name]
     status, signals = results[name]
@@ -170,6 +181,7 @@ def test_exporter(results: Results, name: str) -> None:
     assert metrics["exporter"] == case.exporter
     assert not case.metric or metrics["inputs"]["latency"]["metric"] == case.metric
     assert {each["type"]: each["status"] for each in status["conditions"]}["Ready"] == "True"
+    assert [signal for signal, each in signals.items() if each["health"] == "Stale"] == []
     for warning, expected in zip(metrics.get("warnings", ()), case.warnings, strict=True):
         assert expected in warning
 
