@@ -339,10 +339,35 @@ async def waves(stage):
 async def unlucky_prompt(stage):
     async def answer(_, prompt):
         failures = 11 if prompt == "unlucky" else int(prompt) % 2
+        return 500 if stage.received[prompt] <= failures else await asyncio.sleep(0.1, 200)
+
+    await stage.start(answer)
+    # Another call succeeds between any two retries, whatever their jitter.
+    await asyncio.gather(*(stage.run(str(n), n / 4) for n in range(120)), stage.run("unlucky", 6))
+    return stage.failed
+
+
+async def unlucky_at_light_load(stage):
+    """One call arrives in 5 s. After 20 successes, an outage begins in which three calls need a retry."""
+
+    async def answer(_, prompt):
+        failures = {"20": 1, "21": 2, "22": 1, "23": 8}.get(prompt, 0)
         return 500 if stage.received[prompt] <= failures else await asyncio.sleep(1, 200)
 
     await stage.start(answer)
-    await asyncio.gather(*(stage.run(str(n), n) for n in range(80)), stage.run("unlucky", 25))
+    await asyncio.gather(*(stage.run(str(n), 5 * n) for n in range(32)))
+    return stage.failed
+
+
+async def lone_overload(stage):
+    """One call gets a 503 for 25 s, and one a 529. All other calls succeed at once."""
+
+    async def answer(_, prompt):
+        is_overloaded = prompt in ("503", "529") and stage.now < 25
+        return int(prompt) if is_overloaded else await asyncio.sleep(0.6, 200)
+
+    await stage.start(answer)
+    await asyncio.gather(stage.run("503"), stage.run("529"), *(stage.run(str(n), 2 * n) for n in range(15)))
     return stage.failed
 
 
@@ -361,7 +386,7 @@ async def bad_prompts(stage):
 
     await stage.start(answer)
     clients = {"numbered": {}, "unnumbered": {"x-stainless-retry-count": ""}}
-    for status, gap_seconds, client in product((500, 502, 503, 529), (0.3, 6), clients):
+    for status, gap_seconds, client in product((500, 502), (0.3, 6), clients):
         prompt = f"bad {status} {gap_seconds} {client}"
         others = asyncio.create_task(traffic(gap_seconds))
         await stage.call(f"cured before {prompt}", retries=2)
@@ -396,6 +421,6 @@ if __name__ == "__main__":
     scenes = (hang, hang_with_header, client_leaves, stateful, long_calls, token, pings, short_hold)
     scenes += (tight_limit, late, dropped, catches_timeouts, catches_connect_timeouts, catches_both)
     scenes += (recovers_unnoticed, clients_retry, other_model, long_outage, partial_outage, waves, uncounted_retries)
-    scenes += (unlucky_prompt, bad_prompts)
+    scenes += (unlucky_prompt, unlucky_at_light_load, lone_overload, bad_prompts)
     with virtual_runner() as runner:
         print(json.dumps({each.__name__: runner.run(play(each)) for each in scenes}))

@@ -152,13 +152,21 @@ def test_a_prompt_that_always_fails_still_fails_soon(seen):
     assert seen["partial_outage"]["beside"] < 40
 
 
-def test_a_prompt_that_always_fails_is_sent_at_most_9_times_with_the_retries_of_its_client(seen):
-    assert len(seen["bad_prompts"]) == 16
+def test_a_prompt_that_always_gets_500_or_502_is_sent_at_most_9_times_with_the_retries_of_its_client(seen):
+    assert len(seen["bad_prompts"]) == 8
     assert {prompt: sent for prompt, sent in seen["bad_prompts"].items() if sent > 9} == {}
 
 
 def test_a_prompt_gets_more_attempts_while_half_of_the_others_need_a_retry_too(seen):
     assert seen["unlucky_prompt"] == []
+
+
+def test_three_cured_calls_show_a_partial_outage_to_a_pod_with_few_calls(seen):
+    assert seen["unlucky_at_light_load"] == []
+
+
+def test_a_call_outlasts_25_seconds_of_503_or_529_although_other_calls_succeed(seen):
+    assert seen["lone_overload"] == []
 
 
 def test_waves_of_502_fail_no_run_although_the_breaker_opens_late(seen):

@@ -1,7 +1,8 @@
-"""The prompts that have just got server errors. It limits how often the gate repeats one."""
+"""The prompts that have just got an error which a prompt can cause. It limits how often the gate repeats one."""
 
 from __future__ import annotations
 
+import math
 from collections import deque
 from collections.abc import Hashable
 from dataclasses import dataclass
@@ -9,6 +10,8 @@ from typing import Final
 
 from cachetools import TTLCache
 
+AMBIGUOUS_STATUSES: Final = (500, 502)
+"""Statuses that an outage or the prompt itself can cause. With 429, 503 and 529, a provider reports its own state."""
 MAX_SERVER_ERRORS: Final = 7
 """The gate retries no prompt that has failed this often beside calls that succeed. An SDK's two retries make it 9."""
 REMEMBER_SECONDS: Final = 60
@@ -16,9 +19,10 @@ REMEMBER_SECONDS: Final = 60
 MAX_PROMPTS: Final = 2_000
 """The most prompts that are remembered, which bounds the memory."""
 RECENT_SUCCESSES: Final = 20
-"""How many successes show whether a provider fails at random. Fewer would be noise, and more would show it too late."""
-CURES_IN_AN_OUTAGE: Final = 8
-"""If this many of them needed a retry, 40 % of all attempts fail. Sound prompts then reach `MAX_SERVER_ERRORS` too."""
+"""How many successes show whether a provider fails at random. Fewer are noise, and more would outlast an outage."""
+CURES_IN_AN_OUTAGE: Final = 3
+"""If this many of them needed a retry, the provider fails at random. A pod with few calls would need minutes for more,
+and give up sound prompts meanwhile. A provider that fails 1 % of the attempts reaches it 0.1 % of the time."""
 
 
 @dataclass(slots=True)
@@ -29,9 +33,14 @@ class _Failures:
 
 
 class Cures:
-    """Which recent successes of one target followed a server error. A prompt that always fails is never among them."""
+    """Which recent successes of one target followed an ambiguous error. A prompt that always fails is never among them.
+
+    Attributes:
+        last_at: When the latest such success came.
+    """
 
     def __init__(self) -> None:
+        self.last_at = -math.inf
         self._were_cured: deque[bool] = deque(maxlen=RECENT_SUCCESSES)
 
     @property
@@ -39,13 +48,15 @@ class Cures:
         """Whether the provider fails so often that a series of failures says nothing about a prompt."""
         return sum(self._were_cured) >= CURES_IN_AN_OUTAGE
 
-    def succeeded(self, *, had_failed: bool) -> None:
+    def succeeded(self, now: float, *, had_failed: bool) -> None:
         """Record a success."""
         self._were_cured.append(had_failed)
+        if had_failed:
+            self.last_at = now
 
 
 class FailingPrompts:
-    """Counts the failures of each prompt until it succeeds.
+    """Counts the ambiguous errors of each prompt until it succeeds.
 
     The count belongs to the prompt and not to its request, because each retry of a client is a new request, and only
     some clients mark it as a retry.
@@ -57,13 +68,13 @@ class FailingPrompts:
     def __bool__(self) -> bool:
         return bool(self._failures)
 
-    def failed(self, prompt: Hashable, sent_at: float, now: float) -> None:
-        """Record a server error that no open circuit breaker explains.
+    def failed(self, prompt: Hashable, sent_at: float, now: float, *, is_probe: bool = False) -> None:
+        """Record an ambiguous error. That of an open breaker's probe is remembered, but an outage explains it.
 
         Concurrent attempts count once. Many clients can send the same prompt, and errors return before any success.
         """
         failures = self._failures.get(prompt) or _Failures(first_at=now, last_at=sent_at)
-        if sent_at >= failures.last_at:
+        if sent_at >= failures.last_at and not is_probe:
             failures.count += 1
             failures.last_at = now
         self._failures[prompt] = failures

@@ -23,7 +23,7 @@ from cachetools import LRUCache, TTLCache
 from agentscaler.gate.egress.body import Body
 from agentscaler.gate.egress.call_timeout import SDK_READ_SECONDS, CallTimeout
 from agentscaler.gate.egress.early_failure import EarlyFailures
-from agentscaler.gate.egress.failing_prompts import Cures, FailingPrompts
+from agentscaler.gate.egress.failing_prompts import AMBIGUOUS_STATUSES, Cures, FailingPrompts
 from agentscaler.gate.egress.hold_end import HoldEnd, HoldEndLog
 from agentscaler.gate.egress.rate_limit import CURRENT_SECONDS, OVERLOAD_SHARE, STUCK_SECONDS, RateLimits
 from agentscaler.gate.egress.repeatable import is_repeatable
@@ -48,8 +48,6 @@ SHORT_TIMEOUT_SECONDS: Final = 15.0
 PROBES_PER_OPEN_PERIOD: Final = 10
 CURED_SECONDS: Final = 120.0
 """For this long after a retry has cured a 500 or 502, the target counts as being in a partial outage."""
-_AMBIGUOUS: Final = (500, 502)
-"""Statuses that an outage or the call itself can cause."""
 _SPACING_SECONDS: Final = 4.0
 """Delay of a client's first retry after it has got a 502 or 504. Later ones wait twice that."""
 _POLL_SECONDS: Final = 0.25
@@ -75,7 +73,7 @@ class _Health:
         hang_seconds: The longest timeout with which a call would wait in vain as that one did, or 0 if it was quick.
         is_silent: Whether that attempt ended without a status.
         answer_seconds: The longest time that a recent success took to begin its response.
-        cured_at: When a call last succeeded after it had got a 500 or 502.
+        cures: The successes of calls that had got a 500 or 502.
     """
 
     route: Route
@@ -87,7 +85,6 @@ class _Health:
     hang_seconds: float = 0.0
     is_silent: bool = False
     answer_seconds: float = 0.0
-    cured_at: float = -math.inf
     cures: Cures = field(default_factory=Cures)
 
 
@@ -127,8 +124,6 @@ class Holds:
         runs can send the same prompt, and the retry of each must be held."""
         self.calls: TTLCache[Hashable, _Call] = TTLCache(2_000, 120)
         """The calls that have failed, by their identity and the number of the SDK's next retry."""
-        self.suspects: TTLCache[Hashable, None] = TTLCache(2_000, 60)
-        """The identities of the calls that have got a 500 or 502."""
         self.failing_prompts = FailingPrompts()
         self._targets: LRUCache[Route, _Health] = LRUCache(MAX_ROUTES)
 
@@ -275,11 +270,8 @@ class Hold:
         now, health = time.monotonic(), self.health
         health.budget.succeeded(ends_outage=self._is_probe)
         health.answer_seconds = max(now - self._sent_at, _ANSWER_DECAY * health.answer_seconds)
-        if self._holds.suspects and (identity := self._identity()) in self._holds.suspects:
-            self._holds.suspects.pop(identity, None)
-            health.cured_at = now
         prompts = self._holds.failing_prompts  # usually empty, which saves the identity's pass over the body
-        health.cures.succeeded(had_failed=bool(prompts) and prompts.succeeded(self._identity()))
+        health.cures.succeeded(now, had_failed=bool(prompts) and prompts.succeeded(self._identity()))
         if self.applies:
             self._kind.succeeded(now, self._throttled)
 
@@ -306,10 +298,8 @@ class Hold:
             self._throttled += 1
         self._overtaken += self._route.worked_at > self._failed_at
         self.call.fails_with_others |= self._route.failed_calls > 1 and self._route.calls > 1
-        if status in _AMBIGUOUS and self.is_repeatable:
-            self._holds.suspects[self._identity()] = None
-        if status not in (None, 429) and self.is_repeatable and not self._was_open:
-            self._holds.failing_prompts.failed(self._identity(), self._sent_at, now)
+        if status in AMBIGUOUS_STATUSES and self.is_repeatable:
+            self._holds.failing_prompts.failed(self._identity(), self._sent_at, now, is_probe=self._was_open)
         self._status, self._failed_at = status, now
         turn.failures += 1
         pause = max(delay_seconds, min(turn.failures / 2, 1 if status == 429 else 2))
@@ -350,7 +340,8 @@ class Hold:
         if status is None:
             return self.applies and (self.body.whole or self.body.can_be_sent)
         # Without a sign of an outage, other server errors are probably about the call itself.
-        is_outage = status == 503 or self._was_open or (status in _AMBIGUOUS and self._seems_transient(status, now))
+        is_transient = status in AMBIGUOUS_STATUSES and self._seems_transient(status, now)
+        is_outage = status == 503 or self._was_open or is_transient
         is_refusal = is_outage and now - max(self._sent_at, self.body.sent_at) < REFUSAL_SECONDS
         return self.is_repeatable and self.body.whole and (status in (429, 529) or is_refusal)
 
@@ -363,7 +354,7 @@ class Hold:
             return True
         # Only the success of other calls would end the hold of a prompt that always fails.
         ends_soon = self._turn.failures <= FREE_RETRIES or self._overtaken > 0
-        return ends_soon and now - self.health.cured_at < CURED_SECONDS
+        return ends_soon and now - self.health.cures.last_at < CURED_SECONDS
 
     def _reason_not_to_retry(self, status: int | None, delay_seconds: float, now: float) -> HoldEnd | None:
         if not self._is_safe(status, now):
@@ -375,7 +366,7 @@ class Hold:
     def _fails_alone(self, status: int | None) -> bool:
         if self._overtaken >= MAX_OVERTAKEN:
             return True
-        if status in (None, 429) or self._holds.is_open(self._route) or self.health.cures.are_common:
+        if status not in AMBIGUOUS_STATUSES or self._holds.is_open(self._route) or self.health.cures.are_common:
             return False  # the failure is not about the prompt
         return self._holds.failing_prompts.fails_alone(self._identity(), self._route.worked_at)
 
