@@ -37,8 +37,11 @@ def mcp_app() -> Any:
 def fastmcp_app() -> Any:
     from fastmcp import FastMCP
     from fastmcp.exceptions import ToolError
+    from fastmcp.server.middleware.error_handling import ErrorHandlingMiddleware
 
     server = FastMCP("orders")
+    if KIND == "fastmcp-middleware":
+        server.add_middleware(ErrorHandlingMiddleware(transform_errors=False))
     add_tools(server, ToolError)
     return server.http_app(stateless_http=True)
 
@@ -134,5 +137,13 @@ def aiecs_app() -> Any:
     return app
 
 
-APPS = {"mcp": mcp_app, "fastmcp": fastmcp_app, "a2a": a2a_app, "adk": adk_app, "agno": agno_app, "aiecs": aiecs_app}
+APPS = {
+    "mcp": mcp_app,
+    "fastmcp": fastmcp_app,
+    "fastmcp-middleware": fastmcp_app,
+    "a2a": a2a_app,
+    "adk": adk_app,
+    "agno": agno_app,
+    "aiecs": aiecs_app,
+}
 uvicorn.run(APPS[KIND](), port=PORT)

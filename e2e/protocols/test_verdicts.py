@@ -21,7 +21,7 @@ __all__ = ["pod"]
 
 LONG = " word" * (BODY_BYTES // 4)
 """More than the gate examines at the beginning of a body."""
-STACKS = {"fastmcp": "services", "agno": "services"}
+STACKS = {"fastmcp": "services", "fastmcp-middleware": "services", "agno": "services"}
 
 
 @pytest.fixture
@@ -56,7 +56,7 @@ def counted_as(pod: Pod, path: str, **request: Any) -> str:
     return next(status for status, count in counts().items() if count > before[status])
 
 
-@pytest.mark.parametrize("kind", ["mcp", "fastmcp"])
+@pytest.mark.parametrize("kind", ["mcp", "fastmcp", "fastmcp-middleware"])
 def test_only_the_crash_of_an_mcp_tool_is_a_failure(pod: Pod, model: Model, kind: str) -> None:
     def call(name: str, what: object) -> str:
         parameters = {"name": name, "arguments": {"what": what}}
