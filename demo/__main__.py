@@ -28,7 +28,7 @@ from demo.judge import Span
 from demo.observed import Observations
 from demo.options import options
 from demo.plan import CLIENT_TIMEOUT_SECONDS, GOAL_TIMEOUT_SECONDS, QUIET_RATE, Event, Phase, manifest
-from demo.report import judged, keep, show
+from demo.report import WIDTH, judged, keep, show
 from demo.stage import Stage, stage
 from demo.view import View
 from demo.watch import follow, follow_operator
@@ -42,7 +42,7 @@ LAST_RESPONSES_SECONDS = CLIENT_TIMEOUT_SECONDS + 5.0
 
 def main() -> int:
     """Run the demo and return the exit code."""
-    console = Console(width=None if sys.stdout.isatty() else 200)
+    console = Console(width=None if sys.stdout.isatty() else WIDTH)
     try:
         config = options(os.environ)
     except CliError as error:

@@ -3,13 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import astuple
 
 from agentscaler.simulate.report.page import Cell, figure, heading, note, page, table
 from demo.figures import figures
 from demo.observed import Observations
 from demo.plan import Manifest
-from demo.report import CHECK_TITLES, MARKS, PHASE_TITLES, Report, phase_rows
+from demo.report import (
+    CHANGE_TITLES,
+    CHANGES_HEADING,
+    CHECK_TITLES,
+    MARKS,
+    RESULT_TITLES,
+    RESULTS_HEADING,
+    Report,
+    change_cells,
+    result_cells,
+)
 from harness.load_generator import Record
 
 BANDS = (
@@ -30,7 +39,9 @@ def html(report: Report, manifest: Manifest, observed: Observations, records: Se
         records: The load generator's records.
     """
     title = "Agentscaler demo" + ("" if report.operator_on else ", without the operator")
-    parts = [note(report.outcome), *(note(each) for each in report.notes), heading("Phases"), _phases(report)]
+    parts = [note(report.outcome), *(note(each) for each in report.notes)]
+    parts += [heading(CHANGES_HEADING), _changes(report)]
+    parts += [heading(RESULTS_HEADING), _results(report)]
     if report.numbers:
         parts += [heading("Checks"), _checks(report)]
     parts += [heading("Timelines"), note(BANDS)]
@@ -39,12 +50,17 @@ def html(report: Report, manifest: Manifest, observed: Observations, records: Se
     return page(title, parts)
 
 
-def _phases(report: Report) -> str:
-    rows = []
-    for row in phase_rows(report):
-        *before, objectives, pods, met = astuple(row)
-        rows.append([*before, Cell(objectives, bad=not met), pods])
-    return table(PHASE_TITLES, rows, text=(1, 2, 6))
+def _changes(report: Report) -> str:
+    rows = map(change_cells, report.spans, report.changes)
+    return table(CHANGE_TITLES, rows, text=(1, 2))
+
+
+def _results(report: Report) -> str:
+    rows: list[list[Cell | str]] = []
+    for span, judged in zip(report.spans, report.verdicts, strict=True):
+        *measured, objectives = result_cells(span, judged)
+        rows.append([*measured, Cell(objectives, bad=bool(judged.broken))])
+    return table(RESULT_TITLES, rows, text=(4,))
 
 
 def _checks(report: Report) -> str:

@@ -1,15 +1,16 @@
-"""The results of the demo: a table of phases and a table of checks, printed and as JSON."""
+"""The results of the demo: what the operator changed, what the clients saw, and further checks."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from dataclasses import asdict, astuple, dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
 
 from rich.console import Console
-from rich.table import Table
+from rich.table import Column, Table
+from rich.text import Text
 
 from agentscaler.core.model.policy import Policy
 from demo.judge import SETTINGS, Changes, Span, Verdict, changes_in, verdict
@@ -19,6 +20,10 @@ from demo.plan import Script
 from harness.load_generator import Record
 from harness.tools import cache_directory
 
+WIDTH = 100
+"""The columns of the output in a pipe or a file."""
+CHANGES_HEADING = "What the operator changed"
+RESULTS_HEADING = "What the clients saw"
 SHORT_NAMES = {"circuitBreaker": "breaker"}
 
 
@@ -55,31 +60,8 @@ class Report:
         return f"The objectives were {result}. The demo took {self.seconds:.0f} s."
 
 
-@dataclass(frozen=True)
-class PhaseRow:
-    """One row of the phase table. All fields except the last are its columns, in order."""
-
-    name: str
-    changed: str
-    whys: str
-    late: str
-    errors: str
-    memory: str
-    objectives: str
-    pods: str
-    met: bool
-
-
-PHASE_TITLES = (
-    "phase",
-    "changes",
-    "diagnosis: reason",
-    "over wait target",
-    "errors",
-    "peak memory",
-    "objectives",
-    "replicas: actual / HPA formula",
-)
+CHANGE_TITLES = ("phase", "changed settings", "diagnosis: reason", "replicas", "HPA formula")
+RESULT_TITLES = ("phase", "waited too long", "failed runs", "peak memory", "objectives")
 CHECK_TITLES = ("check", "measured", "target", "")
 MARKS = {True: "met", False: "missed", None: ""}
 
@@ -116,51 +98,67 @@ def _outages(spans: Sequence[Span]) -> tuple[tuple[float, float], ...]:
 
 
 def show(report: Report, console: Console) -> None:
-    """Print the tables."""
-    console.print(_phases(report))
+    """Print the tables. Each fits into `WIDTH` columns."""
+    console.print(_changes(report))
+    console.print(_results(report))
     if report.numbers:
         console.print(_checks(report))
     console.print(report.outcome)
 
 
-def phase_rows(report: Report) -> list[PhaseRow]:
-    """Return the rows of the phase table."""
-    return [_row(*each) for each in zip(report.spans, report.verdicts, report.changes, strict=True)]
-
-
-def _row(span: Span, judged: Verdict, changes: Changes) -> PhaseRow:
+def change_cells(span: Span, changes: Changes) -> list[str]:
+    """Return what the operator did in a phase, in the order of `CHANGE_TITLES`."""
     changed = [
         f"{SHORT_NAMES.get(setting, setting)} {changes.paths[setting]}"
         for setting in SETTINGS
         if setting in changes.paths
     ]
-    errors = f"{judged.own_errors} of {judged.requests}"
+    return [
+        span.phase.name,
+        "\n".join(changed) or "none",
+        "\n".join(changes.whys),
+        _range(*changes.replicas),
+        _range(*changes.hpa) if changes.hpa else "unknown",
+    ]
+
+
+def result_cells(span: Span, judged: Verdict) -> list[str]:
+    """Return what the clients saw in a phase, in the order of `RESULT_TITLES`."""
+    late = f"{judged.late_share:.1%}"
+    if span.phase.backlog:
+        late += " (not judged)"
+    failed = f"{judged.own_errors} of {judged.requests}"
     if judged.provider_errors:
-        errors += f"\n+ {judged.provider_errors} caused by the provider"
-    low, high = changes.replicas
-    return PhaseRow(
-        name=span.phase.name,
-        changed="\n".join(changed) or "none",
-        whys="\n".join(changes.whys),
-        late=f"{judged.late_share:.1%}" + (" (not judged)" if span.phase.backlog else ""),
-        errors=errors,
-        memory=f"{judged.worst_memory_ratio:.0%}",
-        objectives="\n".join(judged.broken) or (f"met, and {span.phase.goal}" if span.reached else "met"),
-        pods=f"{low}..{high} / {f'{changes.hpa[0]}..{changes.hpa[1]}' if changes.hpa else '?'}",
-        met=not judged.broken,
-    )
+        failed += f"\n+ {judged.provider_errors} caused by the provider"
+    return [span.phase.name, late, failed, f"{judged.worst_memory_ratio:.0%}", "\n".join(judged.broken) or "met"]
 
 
-def _phases(report: Report) -> Table:
-    table = Table(*PHASE_TITLES, show_lines=True)
-    for row in phase_rows(report):
-        *before, objectives, pods, met = astuple(row)
-        table.add_row(*before, f"[green]{objectives}[/green]" if met else f"[red]{objectives}[/red]", pods)
+def _range(lowest: int, highest: int) -> str:
+    return str(lowest) if lowest == highest else f"{lowest} to {highest}"
+
+
+def _table(title: str, columns: Sequence[str]) -> Table:
+    """Return an empty table that wraps a long word instead of cutting it off."""
+    return Table(*(Column(name, overflow="fold") for name in columns), title=title, title_justify="left")
+
+
+def _changes(report: Report) -> Table:
+    table = _table(CHANGES_HEADING, CHANGE_TITLES)
+    for span, changes in zip(report.spans, report.changes, strict=True):
+        table.add_row(*change_cells(span, changes), end_section=True)
+    return table
+
+
+def _results(report: Report) -> Table:
+    table = _table(RESULTS_HEADING, RESULT_TITLES)
+    for span, judged in zip(report.spans, report.verdicts, strict=True):
+        *measured, objectives = result_cells(span, judged)
+        table.add_row(*measured, Text(objectives, style="red" if judged.broken else "green"))
     return table
 
 
 def _checks(report: Report) -> Table:
-    table = Table(*CHECK_TITLES)
+    table = _table("Checks", CHECK_TITLES)
     colors = {True: "green", False: "red", None: "default"}
     for number in report.numbers:
         color = colors[number.good]

@@ -148,15 +148,15 @@ def test_every_phase_is_a_band_of_every_figure(text: str) -> None:
         assert (bands[1]["x0"], bands[1]["x1"]) == (20, 65)
 
 
-def test_report_has_both_tables(text: str) -> None:
+def test_report_has_the_tables(text: str) -> None:
     for phase in PHASES:
         assert f"<td>{phase.name}</td>" in text
     assert "<td>5.0 s</td>" in text  # the time until more replicas were requested
     assert "replicas 2 -&gt; 6" in text
 
 
-def test_the_terminal_shows_the_same_tables() -> None:
-    console = Console(width=300, record=True, file=StringIO())
+def test_the_terminal_shows_the_same_tables_at_100_columns() -> None:
+    console = Console(width=100, record=True, file=StringIO())
     show(a_report(a_world(), some_records()), console)
     printed = console.export_text()
     for shown in (
