@@ -39,7 +39,7 @@ def generate() -> str:
         markdown.table(("Type", "Action", "Reason", "Emitted when"), _events()),
         markdown.wrap(
             "`MetricsAvailable` causes events only if the object was Ready, because new pods are not scraped at once. "
-            "`MemoryLeak` disappears without an event."
+            "`MemoryLeak` and `GateThrottled` disappear without an event."
         ),
         "## Reasons",
         _REASONS,

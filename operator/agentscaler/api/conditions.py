@@ -56,6 +56,9 @@ class ConditionType(StrEnum):
     DRAIN_AT_RISK = "DrainAtRisk"
     """True when the proxy of a service mesh would abort runs while a pod terminates. Present only with a gate and Istio
     or Linkerd."""
+    GATE_THROTTLED = "GateThrottled"
+    """True when the CPU limit of the gate's container delays responses. Absent otherwise. It does not affect
+    `Ready`."""
     GRACE_PERIOD_TOO_SHORT = "GracePeriodTooShort"
     """True when the jobs of a worker take longer than the pod's `terminationGracePeriodSeconds`. Present only when
     `spec.jobs` is set, or while the measured jobs of a queue worker are too long."""
@@ -284,6 +287,10 @@ class Reason(StrEnum):
     policy already authorizes the kubelet on that port, no action is needed."""
     MESH_PROXY_WAITS = "MeshProxyWaits"
     """On `DrainAtRisk` (False). The mesh proxy is a native sidecar, or is configured to delay its exit."""
+    GATE_CPU_LIMIT = "GateCPULimit"
+    """On `GateThrottled` (True). The CPU limit has recently stopped a gate for more than a quarter of the time, so
+    responses start late and tokens arrive in bursts. Raise the CPU in `spec.gate.resources`, or lower
+    `spec.tuning.workers.max` to spread the streams over more pods."""
     NO_CALLS = "NoCalls"
     """On `LineUnused` (True). The agent's model client probably does not read its base URL from the environment. Pass
     the variable to the client in code, or remove `spec.gate.providers`."""

@@ -94,6 +94,7 @@ OF_GATES: Final = OF_PEERS | {
     "rejected_in_deadlock",
     "spare_workers",
     "top_caller_queue",
+    "throttled_time",
 }
 """The fields of `Metrics` that only the gate exports, for any framework."""
 OF_CONTAINERS: Final = frozenset({"memory", "cpu"})
@@ -162,6 +163,7 @@ class Metrics:
     rejected_in_deadlock: Metric | None = None
     spare_workers: Metric | None = None
     top_caller_queue: Metric | None = None
+    throttled_time: Metric | None = None
     cohorts: CohortMetrics | None = None
     otherwise: Metrics | None = None
     """Alternative metrics. They are used, signal by signal, for an object that has no series of the ones above."""

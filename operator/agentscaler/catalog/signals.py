@@ -63,6 +63,7 @@ CONTRACT: Final = Metrics(
     rejected_in_deadlock=counter("agent_rejected_total", ("reason", "deadlock")),
     spare_workers=gauge("agent_spare_workers"),
     top_caller_queue=gauge("agent_top_caller_queue_depth"),
+    throttled_time=counter("agent_gate_throttled_seconds_total"),
     cohorts=CohortMetrics(
         counter("agent_cohort_runs_total"),
         counter("agent_cohort_log_speed_total"),
@@ -161,6 +162,9 @@ CATALOGUE: Final[Mapping[S, Source]] = {
     S.DEADLOCK_REJECTED_RATE: Source("1/s", "rejected_in_deadlock", window=600, query="refusals", about="gate only"),
     S.SPARE_WORKERS: Source("runs", "spare_workers", query="waiting", about="fair queue only"),
     S.TOP_CALLER_QUEUE_DEPTH: Source("runs", "top_caller_queue", query="waiting", about="fair queue only"),
+    S.GATE_THROTTLED_RATIO: Source(
+        "0..1", "throttled_time", "max", window=60, query="refusals", about="gate with a CPU limit only"
+    ),
     S.MEMORY_MAX_BYTES: Source("bytes", "memory", "max", past=True),
     S.MEMORY_MEAN_BYTES: Source("bytes", "memory", "avg", past=True),
     S.CPU_CORES: Source("cores", "cpu", window=60),

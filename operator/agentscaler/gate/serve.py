@@ -27,6 +27,7 @@ from agentscaler.gate.peers.drain import SESSION_DRAIN_SECONDS
 from agentscaler.gate.peers.journal import Journal
 from agentscaler.gate.peers.sessions import IDLE_SECONDS, Sessions
 from agentscaler.gate.provider_wait import RUN_WAIT_SECONDS, ProviderWait
+from agentscaler.gate.throttling import Throttling
 from agentscaler.gate.transport.address import Address
 from agentscaler.gate.transport.agent import Agent
 from agentscaler.gate.transport.budget import Budget
@@ -112,6 +113,7 @@ async def serve(options: Options) -> None:
     )
     if options.queue_size is None:
         runtime.limiter.largest_queue = LARGEST_QUEUE
+    runtime.metrics.registry.register(Throttling())
     work = Work(runtime.metrics.registry, lambda: runtime.running)
     terminating = asyncio.Event()
     for each in (signal.SIGTERM, signal.SIGINT):

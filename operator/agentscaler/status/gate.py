@@ -62,6 +62,15 @@ _FORWARD_PROXY: Final = Condition(
     "same variables refuses to start. Add 127.0.0.1 to the webhook's list, or set NO_PROXY and no_proxy in the agent "
     "container's env.",
 )
+_THROTTLED: Final = Condition(
+    ConditionType.GATE_THROTTLED,
+    True,
+    Reason.GATE_CPU_LIMIT,
+    f"The container {CONTAINER} is throttled at its CPU limit, so responses start late and tokens arrive in bursts. "
+    "Raise its CPU limit in spec.gate.resources. A limit of 1 is the most that a gate can use. To keep the Guaranteed "
+    "QoS class, set equal requests and limits for both CPU and memory. Alternatively, lower spec.tuning.workers.max "
+    "to spread the streams over more pods.",
+)
 _NORMAL: Final = (
     Condition(_BYPASSED, False, Reason.THROUGH_GATE, "Clients connect through the gate."),
     Condition(_UNUSED, False, Reason.THROUGH_GATE, "Model provider calls pass through the gate."),
@@ -111,6 +120,8 @@ def conditions(inputs: Inputs) -> Iterator[Condition]:
         yield from mesh_advice(inputs.decision.conditions if inputs.decision is not None else ())
     if inputs.gate is None:
         return
+    if inputs.gate_evidence.get(_THROTTLED.reason) is Evidence.CONFIRMED:
+        yield _THROTTLED
     args = inputs.gate_args
     if not args.no_inbound:
         yield from usage_conditions(inputs.gate_evidence)

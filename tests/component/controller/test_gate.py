@@ -155,6 +155,16 @@ async def test_settings_that_a_gate_lacks_are_not_delivered(stage: Stage) -> Non
             assert values.keys() & {"cache", "circuitBreaker"} == expected
 
 
+async def test_a_throttled_gate_is_reported_until_its_limit_is_removed(stage: Stage) -> None:
+    stage.agents.values[SignalName.GATE_THROTTLED_RATIO] = 0.6
+    stage.apply(template=with_a_port(), gate={}, tuning={"intervalSeconds": 5})
+    await stage.until(lambda: stage.conditions().get("GateThrottled") == "True", "GateThrottled")
+    assert "spec.gate.resources" in stage.condition("GateThrottled")["message"]
+    await stage.until(lambda: "GateCPULimit" in dict(stage.events()), "the event")
+    del stage.agents.values[SignalName.GATE_THROTTLED_RATIO]
+    await stage.until(lambda: "GateThrottled" not in stage.conditions(), "the removal of the condition")
+
+
 async def test_bypassed_is_reported_and_removed_with_the_gate(stage: Stage) -> None:
     stage.agents.values[SignalName.BYPASSING] = 2.0
     stage.apply(template=with_a_port(), gate={}, tuning={"intervalSeconds": 5})

@@ -51,6 +51,7 @@ def url() -> Iterator[str]:
         stage.counter("agent_slow_probes_total", 0.0625, at)
         stage.gauge("agent_spare_workers", 1, at)
         stage.gauge("agent_top_caller_queue_depth", 1.5, at)
+        stage.counter("agent_gate_throttled_seconds_total", 0.5 if pod == PODS[0] else 0.125, at)
         stage.counter("agent_extra_runs_total", 0.25, at)
         stage.counter("agent_rejected_total", 0.375, {**at, "reason": "deadlock"})
         stage.gauge("agent_sessions", 2 * (pod == PODS[0]), at)

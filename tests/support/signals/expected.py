@@ -60,6 +60,7 @@ EXPECTED = {
     SignalName.SLOW_PROBE_RATE: 0.125,
     SignalName.SPARE_WORKERS: 2.0,
     SignalName.TOP_CALLER_QUEUE_DEPTH: 3.0,
+    SignalName.GATE_THROTTLED_RATIO: 0.5,
     SignalName.EXTRA_RUN_RATE: 0.5,
     SignalName.DEADLOCK_REJECTED_RATE: 0.75,
     SignalName.MEMORY_MAX_BYTES: 4e8,

@@ -6,9 +6,11 @@ from typing import Any
 
 import pytest
 
+from agentscaler.api.conditions import Reason
 from agentscaler.api.gate import Gate
 from agentscaler.controller.observe.gate_checks import HISTORY_LENGTH, GateHistory
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.status.facts import Evidence
 from agentscaler.status.gate import usage_conditions, without_obsolete
 
 WITH_EGRESS = Gate.model_validate({"line": ["openai"]})
@@ -107,3 +109,22 @@ def test_either_sign_of_background_work_sets_one_condition() -> None:
     )
     found = [each.reason for each in usage_conditions(history.evidence()) if each.type == "RunsInBackground"]
     assert found == ["EarlyResponses"]
+
+
+@pytest.mark.parametrize(
+    ("later", "evidence"),
+    [
+        (Signal(0.6, Health.FRESH), Evidence.CONFIRMED),
+        (Signal(0.1, Health.FRESH), Evidence.REFUTED),
+        (Signal(None, Health.EMPTY), Evidence.REFUTED),
+        (Signal(None, Health.ERROR), Evidence.CONFIRMED),
+    ],
+)
+def test_throttling_ends_with_a_low_ratio_or_no_limit_but_not_with_a_failed_query(
+    later: Signal, evidence: Evidence
+) -> None:
+    history = GateHistory()
+    conditions_after(history, 3, {"gateThrottledRatio": 0.6})
+    for _ in range(HISTORY_LENGTH):
+        history.record(Gate(), Observation(0.0, {SignalName.GATE_THROTTLED_RATIO: later}))
+    assert history.evidence()[Reason.GATE_CPU_LIMIT] is evidence

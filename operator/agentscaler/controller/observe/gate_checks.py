@@ -27,6 +27,8 @@ MIN_AGREEING: Final = 3
 """The number of observations that must agree before a condition is set."""
 MIN_EVENTS: Final = 10.0
 """The fewest runs or calls, in ten minutes or since the egress proxy was enabled, that allow a conclusion."""
+MAX_THROTTLED_RATIO: Final = 0.25
+"""The share of the time for which its CPU limit may stop a gate. The throttling of a start stays below it."""
 _WINDOW_SECONDS: Final = 600.0
 _MAJORITY: Final = 0.5
 _RATES: Final = (
@@ -99,6 +101,11 @@ def _seen(gate: Gate, observation: Observation, egress_since: float | None) -> I
     bypassing = observation.value(SignalName.BYPASSING)
     if bypassing is not None:
         yield Reason.DIRECT_CONNECTIONS, bypassing > 0
+    throttled = observation.value(SignalName.GATE_THROTTLED_RATIO)
+    if throttled is not None:
+        yield Reason.GATE_CPU_LIMIT, throttled > MAX_THROTTLED_RATIO
+    elif observation.signal(SignalName.GATE_THROTTLED_RATIO).health is Health.EMPTY:  # no gate has a CPU limit
+        yield Reason.GATE_CPU_LIMIT, False
     early = observation.value(SignalName.EARLY_RESPONSE_RATE)
     runs = observation.value(SignalName.REQUEST_RATE_600) or 0.0
     if early is not None and runs * _WINDOW_SECONDS >= MIN_EVENTS:

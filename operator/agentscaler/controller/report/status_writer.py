@@ -31,6 +31,7 @@ WARNING_STATUS = {
     ConditionType.QUEUE_SHARED: "False",
     ConditionType.SESSIONS_AT_RISK: "True",
     ConditionType.DRAIN_AT_RISK: "True",
+    ConditionType.GATE_THROTTLED: "True",
     ConditionType.GRACE_PERIOD_TOO_SHORT: "True",
 }
 
