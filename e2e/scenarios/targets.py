@@ -25,13 +25,13 @@ def wait(condition: Callable[[], T | Literal[False] | None], what: str) -> T:
 
 
 def wait_decided(cluster: KindCluster, namespace: str, name: str, times: int = 3) -> None:
-    """Wait for this many more decisions on an AgentDeployment, whether or not they change anything."""
+    """Wait for this many more decisions on an AgentDeployment, whether they are computed or repeated."""
     for _ in range(times):
         since = time.time()
 
         def again(since: float = since) -> bool:
             records = operator.records(cluster, namespace, name)
-            return bool(records) and records[-1]["now"] > since
+            return bool(records) and records[-1].get("repeated_at", records[-1]["now"]) > since
 
         wait(again, f"one more decision on {name}")
 

@@ -22,6 +22,9 @@ A request that a standby holds (`sleep`) cannot wait for the next pass. While an
 events reconciles it at once, with the signals of its last pass (`Loop._urgent`). Each namespace has a rate limit for
 that.
 
+An unused object rests (`rests`): while its inputs stay the same, a pass repeats its last decision and skips the stages
+3 to 5. Most passes also skip stage 2 for a service that is asleep.
+
 A failure on one object does not affect the others.
 """
 
@@ -35,7 +38,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any, Final
 
-from agentscaler.controller import resolve
+from agentscaler.controller import resolve, rests
 from agentscaler.controller.apply.actuator import Actuator
 from agentscaler.controller.apply.leftover_marks import LeftoverMarks
 from agentscaler.controller.decide import decisions
@@ -47,6 +50,7 @@ from agentscaler.controller.sleep.abandoned_sleepers import AbandonedSleepers
 from agentscaler.controller.sleep.urgent_limit import UrgentLimit
 from agentscaler.controller.ticker import run_ticks
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
+from agentscaler.core.model.observation import Observation
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import Store
@@ -101,6 +105,7 @@ class Loop:
         self._actuator = Actuator(api, gate_image, self._observer.sleep.dismiss_standby)
         self._reporter = Reporter(api, store, records, telemetry)
         self._telemetry = telemetry
+        self._gate_image = gate_image
         self._tick_seconds = tick_seconds
         self._patience_seconds = patience_seconds
         self._slots = Slots(MAX_CONCURRENT_RECONCILES, MAX_RECONCILES_OF_NAMESPACE)
@@ -139,10 +144,14 @@ class Loop:
 
     async def tick(self, now: float) -> None:
         """Run one pass over the objects that are due at `now`, in Unix seconds."""
-        items = self._scheduler.pop_due(now)
-        for item in items:
+        items = []
+        for item in self._scheduler.pop_due(now):
             with self._isolated(item):
+                if rests.repeat_unread(item, now):
+                    self._repeated(item, Observation(now), now)
+                    continue
                 resolve.resolve_spec(item.tracked)
+            items.append(item)
 
         batches = await self._observer.read(items, now, self._patience_seconds)
         tasks = [self._start_batch(each) for each in batches]
@@ -191,7 +200,7 @@ class Loop:
         """Make the current task the object's only writer, and reconcile it. This is the one way into `_reconcile`."""
         item.tracked.task = asyncio.current_task()
         async with self._slots.of(item.tracked.record.namespace):
-            # An object at rest never waits for I/O. Without this, thousands of them would delay probes and the Lease.
+            # An unchanged object never waits for I/O. Without this, thousands of them would delay probes and the Lease.
             await asyncio.sleep(0)
             if item.tracked.state is None:  # Replaying a history costs several decisions, so it takes a turn too.
                 with self._isolated(item):
@@ -214,6 +223,10 @@ class Loop:
             return
         inputs = await observer.sleep.inspect(inputs, reading.observation, progress.sleep)
         inputs = await observer.inspect_memory(item, inputs)
+        if rests.repeat(item, inputs):
+            self._repeated(item, inputs.observation, now)
+            return
+        inputs = rests.end(tracked, inputs)
         inputs = decisions.propose(item, inputs)
         self._scheduler.decided(item, inputs)
         outcome = await actuator.configure(inputs, progress)
@@ -239,6 +252,11 @@ class Loop:
         decisions.keep_state(tracked, inputs, outcome)
         observer.note_writes(item, outcome)
         self._scheduler.reschedule(item, inputs, outcome)
+        rests.begin(item, inputs, outcome, self._gate_image)
+
+    def _repeated(self, item: WorkItem, observation: Observation, now: float) -> None:
+        self._reporter.report_repeat(item.tracked, now)
+        self._scheduler.repeated(item, observation, now)
 
     def ownership_changed(self) -> None:
         """Apply a change of `owns`: drop released objects, abandon their writes, and start a pass for acquired ones."""
@@ -268,6 +286,7 @@ class Loop:
     def _start_urgent(self, uid: str, *, is_report: bool = False) -> None:
         tracked, key = self._scheduler.objects.get(uid), (uid, is_report)
         if tracked is not None and tracked.progress.sleep.observation is not None and key not in self._waiting_urgent:
+            rests.request_read(tracked)
             self._waiting_urgent[key] = self._start(self._urgent(tracked, is_report=is_report))
 
     def _start_batch(self, batch: Batch) -> list[asyncio.Task[None]]:

@@ -10,7 +10,7 @@ from typing import Final
 from agentscaler.controller import tick_schedule
 from agentscaler.controller.due_queue import DueQueue
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
-from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 from agentscaler.status.facts import Inputs, Outcome
 
@@ -127,20 +127,14 @@ class Scheduler:
 
     def decided(self, item: WorkItem, inputs: Inputs) -> None:
         """Schedule the next decision. This precedes the writes, so that an object whose writes fail keeps its pace."""
-        tracked = item.tracked
-        sampled_at = inputs.observation.signal(SignalName.IN_FLIGHT).observed_at
-        if tracked.interval_seconds <= self._tick_seconds:
-            self._sampled_at[item.uid] = sampled_at
-        else:
-            self._sampled_at.pop(item.uid, None)
         if item.is_decision_due:
-            tracked.has_undecided_change &= not inputs.is_new_decision
-            self._phases = self._phases or tick_schedule.phases(self._namespaces)
-            tracked.due.phase = self._phases.get(inputs.record.namespace, 0.0)
-            is_free = len(self.objects) <= MAX_FOLLOWING_SAMPLES or self._namespaces[inputs.record.namespace] == 1
-            tracked.due.decided(
-                inputs.now, tracked.interval_seconds, sampled_at if is_free else None, self._tick_seconds
-            )
+            item.tracked.has_undecided_change &= not inputs.is_new_decision
+        self._advance(item, inputs.observation, inputs.now)
+
+    def repeated(self, item: WorkItem, observation: Observation, now: float) -> None:
+        """Enqueue a resting object for its next decision. It keeps its pace, so that it sees a first run as soon."""
+        self._advance(item, observation, now)
+        self._queue.put(item.uid, item.tracked.due.at)
 
     def reschedule(self, item: WorkItem, inputs: Inputs, outcome: Outcome) -> None:
         """Enqueue an object for its next decision, or earlier if the outcome of its pass calls for that."""
@@ -162,6 +156,20 @@ class Scheduler:
             return 0.0
         samples = [at for at in self._sampled_at.values() if at is not None]
         return tick_schedule.best_shift(samples, self._now, self._tick_seconds)
+
+    def _advance(self, item: WorkItem, observation: Observation, now: float) -> None:
+        tracked = item.tracked
+        namespace = tracked.record.namespace
+        sampled_at = observation.signal(SignalName.IN_FLIGHT).observed_at
+        if tracked.interval_seconds <= self._tick_seconds:
+            self._sampled_at[item.uid] = sampled_at
+        else:
+            self._sampled_at.pop(item.uid, None)
+        if item.is_decision_due:
+            self._phases = self._phases or tick_schedule.phases(self._namespaces)
+            tracked.due.phase = self._phases.get(namespace, 0.0)
+            is_free = len(self.objects) <= MAX_FOLLOWING_SAMPLES or self._namespaces[namespace] == 1
+            tracked.due.decided(now, tracked.interval_seconds, sampled_at if is_free else None, self._tick_seconds)
 
     def _in_turns(self, uids: Collection[str]) -> Collection[str]:
         """Order the uids so that the namespaces take turns for `MAX_EARLY` and `MAX_NEW`."""

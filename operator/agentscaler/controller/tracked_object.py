@@ -10,11 +10,24 @@ from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
+from agentscaler.core.rest import Rest
 from agentscaler.frameworks.defaults import DEFAULT_INTERVAL_SECONDS
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.mapping import FoundMetrics
 from agentscaler.policy.resolve import Resolved
 from agentscaler.signals.query.request import SignalRequest
+from agentscaler.status.facts import Inputs
+
+
+@dataclass(slots=True)
+class Resting:
+    """The rest of an unused object, or the calm period before it."""
+
+    rest: Rest
+    inputs: Inputs
+    """The inputs of the decision that is repeated."""
+    read_at: float | None
+    """When a pass last read the live state and the signals, in Unix seconds; None if the next one must."""
 
 
 @dataclass(slots=True)
@@ -55,7 +68,15 @@ class TrackedObject:
     is_unapplied: bool = False
     """Whether the latest pass had no effect, because of a problem."""
 
+    # Rests
+    resting: Resting | None = None
+    """None while the object is in use or may still change."""
+
     # Apply, report and sleep
+    reported_at: float | None = None
+    """When a decision was last made or repeated, in Unix seconds."""
+    has_problems: bool = False
+    """Whether the latest pass has exported a problem for the alerts. Some of them end after a time."""
     progress: WriteProgress = field(default_factory=WriteProgress)
 
     @property

@@ -128,6 +128,8 @@ class StatusProgress:
     """Since when the required metrics have been unavailable; None while they are available."""
     status_basis: tuple[object, ...] = ()
     """The `document.basis` of the last pass that found the stored status up to date."""
+    is_up_to_date: bool = False
+    """Whether the latest pass found nothing to write, as opposed to writing or postponing it."""
     saved_at: float = 0.0
     """When status was last known to contain all that had been learned."""
 

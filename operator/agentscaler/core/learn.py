@@ -35,19 +35,21 @@ from agentscaler.core.sizing.replicas import note_needs, note_outage
 
 
 def build_context(
-    policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float
+    policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float, *, passes: int = 1
 ) -> DecisionContext:
-    """Return the context of one decision, with the controller state updated from this observation."""
+    """Return the context of one decision, with the controller state updated from this observation.
+
+    In a rest, the observation stands for several `passes` since the last update, which all had the same signals.
+    """
     observation = observation.plausible()
-    gap = now - state.decided_at if state.decided_at else policy.interval_seconds
+    gap = (now - state.decided_at) / passes if state.decided_at else policy.interval_seconds
+    elapsed = passes * min(max(gap, 0.0), RATE_SECONDS)
     live = replace(state.settings or Settings(0), replicas=target.replicas)
     requested = requested_replicas(policy, state)
     current = live if requested is None else replace(live, replicas=requested)
     value = observation.values().get
     known = _knowledge(policy, target, observation, state)
-    ctx = DecisionContext(
-        policy, target, observation, state, now, min(max(gap, 0.0), RATE_SECONDS), value, known, live, current
-    )
+    ctx = DecisionContext(policy, target, observation, state, now, elapsed, value, known, live, current, passes)
     ctx = replace(ctx, state=_after_gap(gap, ctx))
     for field, update in UPDATES:
         result = update(ctx)

@@ -124,6 +124,8 @@ class Records:
         self._with_history: OrderedDict[tuple[str, str], None] = OrderedDict()
         """The objects that have more than one record. Like `_rings`, it begins with the one that is quiet longest."""
         self._latest: dict[tuple[str, str], DecisionRecord] = {}
+        self._repeated_at: dict[tuple[str, str], float] = {}
+        """When the latest decision of a resting object was last repeated, in Unix seconds."""
         self._kept: dict[tuple[str, str], _Stored] = {}
         self._count = 0
         self._bytes: Counter[str] = Counter()
@@ -133,6 +135,7 @@ class Records:
         """Add the record of a pass. Return whether it was retained and logged, which needs a change or a new reason."""
         key, decision = (record.namespace, record.name), record.decision
         self._latest[key] = record
+        self._repeated_at.pop(key, None)
         kept, signature = self._kept.get(key), _signature(record)
         move = (decision.current, decision.settings) if decision.changed else None
         # A repeated change is one that could not be applied. It is logged once, and again when it is applied.
@@ -159,14 +162,24 @@ class Records:
             self._drop_oldest(max(self._bytes, key=self._bytes.__getitem__))
         return True
 
+    def note_repeat(self, namespace: str, name: str, now: float) -> None:
+        """Note that a pass has repeated the latest decision on a resting object."""
+        self._repeated_at[namespace, name] = now
+
     def of(self, namespace: str, name: str) -> list[dict[str, Any]]:
-        """Return the records of one object, oldest first. The last one is its latest pass."""
+        """Return the records of one object, oldest first. The last one is its latest decision.
+
+        If later passes have repeated that decision, its `repeated_at` is the time of the last of them.
+        """
         key = (namespace, name)
         records = [from_bytes(each) for each in self._rings.get(key, ())]
         latest = self._latest.get(key)
         if latest is not None and (not records or self._kept[key].now != latest.now):
             records.append(latest)
-        return [to_json(record) for record in records]
+        found = [to_json(record) for record in records]
+        if found and key in self._repeated_at:
+            found[-1]["repeated_at"] = self._repeated_at[key]
+        return found
 
     def latest_in(self, namespace: str) -> list[DecisionRecord]:
         """Return the record of the latest pass of each object in a namespace."""
@@ -178,6 +191,7 @@ class Records:
         while key in self._rings:
             self._drop_first(key)
         self._latest.pop(key, None)
+        self._repeated_at.pop(key, None)
         self._kept.pop(key, None)
 
     def _drop_oldest(self, namespace: str | None) -> None:

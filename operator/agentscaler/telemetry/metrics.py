@@ -84,6 +84,10 @@ class Telemetry:
         )
         self._objects = self._gauge("objects", "Number of AgentDeployments, by whether their spec is valid.", "state")
         self._decisions = self._counter("decisions_total", "Scaling decisions, by primary reason.", "reason")
+        self._repeats = self._counter(
+            "decisions_repeated_total",
+            "Decisions that resting AgentDeployments repeated. They also count in `agentscaler_decisions_total`.",
+        )
         self._decision_delay = Histogram(
             "agentscaler_decision_delay_seconds",
             "Time by which the gap between two decisions on one AgentDeployment exceeded its interval.",
@@ -163,6 +167,10 @@ class Telemetry:
     def decided(self, reason: str) -> None:
         """Count a decision under its primary reason."""
         self._decisions.labels(reason).inc()
+
+    def repeated(self) -> None:
+        """Record that a counted decision was repeated instead of computed."""
+        self._repeats.inc()
 
     def delayed(self, seconds: float) -> None:
         """Record how much later than its interval an object was decided."""

@@ -171,6 +171,7 @@ class Service:
         self.route = route or self._chance.choice
         self.pods = [Replica(f"pod-{number}", -HOUR, 30 - HOUR) for number in range(pods)]
         self.epoch = EPOCH
+        self.decide: Callable[..., Decision] = decide
         self.now, self.workers, self.state = 0.0, 8, ControllerState()
         self.ended: list[Ended] = []
         self.decisions: list[tuple[float, Decision]] = []
@@ -399,7 +400,7 @@ class Service:
             template=agent.template,
             pod_memory=self._pod_memory(),
         )
-        decision = decide(self.policy, target, self._observe(), self.state, self.epoch + now)
+        decision = self.decide(self.policy, target, self._observe(), self.state, self.epoch + now)
         self.state, size = decision.state, decision.settings.replicas
         self.workers, self.preferred = decision.settings.workers or self.workers, decision.preferred_runs or inf
         self.scout_runs = decision.trial_runs or 0

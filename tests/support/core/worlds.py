@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -113,6 +114,7 @@ class Loop:
     state: ControllerState = field(default_factory=ControllerState)
     now: float = START
     decisions: list[Decision] = field(default_factory=list)
+    decide: Callable[..., Decision] = decide
 
     def __post_init__(self) -> None:
         if self.state.capacity == Capacity():
@@ -127,7 +129,7 @@ class Loop:
             if observation is None
             else replace(observation, evaluated_at=self.now)
         )
-        decision = decide(self.policy, self.target, seen, self.state, self.now)
+        decision = self.decide(self.policy, self.target, seen, self.state, self.now)
         self.state = decision.state
         replicas = decision.settings.replicas
         self.target = replace(self.target, replicas=replicas, ready_replicas=replicas)

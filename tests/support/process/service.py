@@ -256,7 +256,12 @@ class Service:
     def until_decided(self) -> None:
         """Wait for one more decision on this object."""
         since = time.time()
-        self.until(lambda: self.stage.records(self.name)[-1]["now"] > since, "one more decision")
+
+        def is_decided() -> bool:
+            latest = self.stage.records(self.name)[-1]
+            return bool(latest.get("repeated_at", latest["now"]) > since)
+
+        self.until(is_decided, "one more decision")
 
     def until_pods(self, ready: int) -> None:
         """Wait until the status reports this many ready pods."""

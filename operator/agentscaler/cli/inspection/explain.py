@@ -105,6 +105,8 @@ class Explanation:
     """`status.records`: the latest decisions that changed a setting, newest first."""
     whole: bool
     """Whether the source is the operator's full decision record, not only the status."""
+    repeated_at: float | None = None
+    """When a resting service last repeated the decision; None unless it rests."""
     needed: int | None = None
     """Replicas that the load needs, before constraints."""
     limits: tuple[ConstraintRow, ...] | None = None
@@ -195,6 +197,7 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         conditions=tuple(status.get("conditions") or ()),
         moves=tuple(status.get("records") or ()),
         whole=True,
+        repeated_at=record.get("repeated_at"),
         needed=decision.get("needed"),
         limits=limits,
         replicas=decision["settings"]["replicas"],
@@ -217,6 +220,8 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
     """Render the explanation, from the decision and its binding constraint down to the raw signals."""
     moment = time.time() if now is None else now
     when = "" if e.at is None else f"  decided {age(moment - e.at)} ago, at {clock(e.at)}"
+    if e.repeated_at is not None:
+        when += f", repeated {age(moment - e.repeated_at)} ago"
     parts: list[RenderableType] = [Text.assemble((e.name, "bold"), when)]
     if e.note:
         parts.append(only_status(e.note))

@@ -10,6 +10,7 @@ from agentscaler.controller.report.problems import problems_of
 from agentscaler.controller.report.status_writer import StatusWriter
 from agentscaler.controller.report.totals import Totals
 from agentscaler.controller.tracked_object import TrackedObject
+from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Problem
@@ -53,13 +54,13 @@ class Reporter:
         if outcome.problem is not None and outcome.problem.reason in FAILED_WRITES:
             self._telemetry.wrote("object", str(outcome.problem.reason))
         record, decision = inputs.record, inputs.decision
-        self._telemetry.record_problems(record.namespace, record.name, problems_of(inputs))
+        problems = problems_of(inputs)
+        self._telemetry.record_problems(record.namespace, record.name, problems)
+        tracked.has_problems = bool(problems)
         if decision is not None:
             self._telemetry.record_settings(record.namespace, record.name, decision.settings)
         if decision is not None and inputs.is_new_decision:
-            self._telemetry.decided(str(decision.reason))
-            if tracked.decision is not None and (previous := tracked.decision.state.decided_at):
-                self._telemetry.delayed(inputs.now - previous - tracked.interval_seconds)
+            self._count_decision(tracked, decision, inputs.now)
             if not tracked.is_unapplied:  # Otherwise this decision repeats that of the previous pass.
                 self._records.add(record_of(inputs, outcome.held(decision)))
                 if outcome.moved(decision):
@@ -69,6 +70,13 @@ class Reporter:
         self._totals.update(inputs, has_pods=has_pods)
         self.leftover_gates.note(inputs)
         return outcome
+
+    def report_repeat(self, tracked: TrackedObject, now: float) -> None:
+        """Count the repeated decision of a resting object. Its status and its latest record still apply."""
+        assert tracked.decision is not None
+        self._count_decision(tracked, tracked.decision, now)
+        self._telemetry.repeated()
+        self._records.note_repeat(tracked.record.namespace, tracked.record.name, now)
 
     def publish_totals(self) -> None:
         """Export the counts over all objects."""
@@ -82,6 +90,12 @@ class Reporter:
         if successor is None or successor.uid == record.uid:
             self._records.forget(record.namespace, record.name)
             self._telemetry.forget(record.namespace, record.name)
+
+    def _count_decision(self, tracked: TrackedObject, decision: Decision, now: float) -> None:
+        self._telemetry.decided(str(decision.reason))
+        if tracked.reported_at is not None:
+            self._telemetry.delayed(now - tracked.reported_at - tracked.interval_seconds)
+        tracked.reported_at = now
 
     async def _write(
         self, tracked: TrackedObject, inputs: Inputs, outcome: Outcome, events: Iterable[Event], *, must: bool = False

@@ -64,6 +64,7 @@ class StatusWriter:
         Returns:
             Whether it was written, the problem if that failed, and the events for condition transitions.
         """
+        progress.is_up_to_date = False
         record = self._store.get(inputs.record.uid)
         if record is None or record.generation != inputs.record.generation:
             return False, _OUTDATED if must else None, ()  # deleted or edited: the next pass reports on the new spec
@@ -80,12 +81,14 @@ class StatusWriter:
         basis = (old, *document.basis(inputs, outcome, fingerprint))
         saves = _is_save_due(inputs, outcome, progress)
         if basis == progress.status_basis and not saves:
+            progress.is_up_to_date = not brief_outage
             return False, None, ()
         shown = document.shown(inputs, outcome, fingerprint)
         # The complete status is truncated, so it can equal the stored one although `shown` does not.
         new = document.whole(shown, inputs, outcome) if saves or document.needs_write(shown, old) else None
         if new is None or not (saves or document.needs_write(new, old)):
             progress.status_basis = basis
+            progress.is_up_to_date = not brief_outage
             return False, None, ()
         if not must and self._api.is_congested(record.namespace) and not document.is_urgent(new, old):
             return False, None, ()  # a later pass writes it, with whatever changes until then

@@ -38,17 +38,25 @@ class DecisionContext:
     state: ControllerState
     now: float
     elapsed: float
-    """Seconds since the last decision, capped at the rate window because nothing is known about earlier times."""
+    """Seconds since the last decision, at most one rate window for each pass: nothing is known of earlier times."""
     value: Callable[[SignalName], float | None]
     """Returns the value of a signal if it is trusted, else None."""
     knowledge: Knowledge
     live: Settings
     current: Settings
     """`live` holds the applied settings. `current` is the same, except for a `spec.replicas` that has just changed."""
+    passes: int = 1
+    """The passes that the observation stands for. An estimator that counts samples must count this many."""
 
     def amount(self, name: SignalName) -> float:
         """Return the trusted value of a signal, or 0 if it is unknown."""
         return self.value(name) or 0.0
+
+    def sample_weight(self, decay: float) -> float:
+        """Return the weight of the observation in a sum of samples that has decayed by this factor over `elapsed`."""
+        if self.passes == 1:
+            return 1.0
+        return float(sum(decay ** (age / self.passes) for age in range(self.passes)))
 
     @property
     def work(self) -> Work | None:

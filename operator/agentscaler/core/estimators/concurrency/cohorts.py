@@ -7,7 +7,8 @@ from math import ceil, inf
 
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import SCRAPES_PER_RATE, SignalName
+from agentscaler.core.model.observation import SCRAPES_PER_RATE, Observation, SignalName
+from agentscaler.core.model.state import Capacity
 
 HORIZON_RUNS, MIN_HORIZON_RUNS, MAX_HORIZON_RUNS = 3.0, 1.5, 10.0
 """A new horizon is the first number of mean run times. It is replaced only outside the other two, because a change
@@ -25,8 +26,12 @@ the second share of all runs."""
 
 def gather_cohort(ctx: DecisionContext) -> Cohort | None:
     """Return the cohort in progress, extended by the newest runs. No run is counted twice."""
-    old, new = ctx.state.cohort, ctx.observation.cohort
-    if old is not None and is_complete(ctx, old):
+    return extended(ctx.state.cohort, ctx.observation.cohort, span_seconds(ctx.state.capacity, ctx.observation))
+
+
+def extended(old: Cohort | None, new: Cohort | None, seconds: float) -> Cohort | None:
+    """Return `old` extended by `new`. A cohort that spans `seconds` is complete, so the next one begins."""
+    if old is not None and old.end - old.start >= seconds:
         old = Cohort(old.end, old.end)
     if new is None or new.end <= new.start or (old is not None and new.start < old.end):
         return old
@@ -35,8 +40,14 @@ def gather_cohort(ctx: DecisionContext) -> Cohort | None:
 
 def is_complete(ctx: DecisionContext, cohort: Cohort) -> bool:
     """Return whether a cohort spans enough time."""
-    seconds = max(applied_horizon(ctx) / COHORTS_PER_HORIZON, ctx.observation.rate_seconds / SCRAPES_PER_RATE)
-    return cohort.end - cohort.start >= 0.9 * seconds  # decisions are not evenly spaced
+    return cohort.end - cohort.start >= span_seconds(ctx.state.capacity, ctx.observation)
+
+
+def span_seconds(capacity: Capacity, observation: Observation) -> float:
+    """Return the least time that a complete cohort spans."""
+    horizon_seconds = capacity.horizon_seconds or DEFAULT_HORIZON_SECONDS
+    seconds = max(horizon_seconds / COHORTS_PER_HORIZON, observation.rate_seconds / SCRAPES_PER_RATE)
+    return 0.9 * seconds  # decisions are not evenly spaced
 
 
 def applied_horizon(ctx: DecisionContext) -> int:

@@ -40,11 +40,14 @@ def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned: int) -> Ca
     if work and work[-1].certain and _is_settled(ctx):
         pods = max(fmean(each.pods for each in work), 1.0)
         runs = fmean(each.running for each in work) / pods
-        if limit and (cores := ctx.value(SignalName.CPU_CORES)) is not None:
-            cpu = _measured(cpu, ctx.elapsed / CPU_SECONDS, runs, cores / pods / limit, planned)
+        cores = ctx.value(SignalName.CPU_CORES)
         probed, slow = ctx.value(SignalName.PROBE_RATE), ctx.value(SignalName.SLOW_PROBE_RATE)
-        if probed and slow is not None:
-            probes = _measured(probes, probed * ctx.elapsed / PROBES, runs, slow / probed, planned)
+        seconds = ctx.elapsed / ctx.passes
+        for _ in range(ctx.passes):
+            if limit and cores is not None:
+                cpu = _measured(cpu, seconds / CPU_SECONDS, runs, cores / pods / limit, planned)
+            if probed and slow is not None:
+                probes = _measured(probes, probed * seconds / PROBES, runs, slow / probed, planned)
     return replace(capacity, cpu=cpu, probes=probes)
 
 

@@ -102,7 +102,19 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
         return footprint
     x, y = running / pods, max(mean - cache, 0.0)
     footprint = _rotate_line(ctx, x, y) if ctx.has_worker_limit else footprint
-    moments, decay = footprint.moments, 0.5 ** (ctx.elapsed / LASTING_SECONDS)
+    for _ in range(ctx.passes):
+        footprint = _with_sample(ctx, footprint, (x, y), (busiest, worst - cache))
+    return replace(footprint, response=_update_response(ctx, busiest, worst - cache))
+
+
+def _with_sample(
+    ctx: DecisionContext, footprint: Footprint, mean: tuple[float, float], largest: tuple[float, float]
+) -> Footprint:
+    """Add one pass to the line and the tail. `mean` and `largest` are the runs of a pod and its bytes without cache."""
+    x, y = mean
+    busiest, worst = largest
+    seconds = ctx.elapsed / ctx.passes
+    moments, decay = footprint.moments, 0.5 ** (seconds / LASTING_SECONDS)
     sums = Moments(
         moments.n * decay + 1,
         moments.x * decay + x,
@@ -112,10 +124,9 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
         moments.yy * decay + y * y,
     )
     line = fitted_line(replace(footprint, moments=sums))
-    above = worst - cache - line.base - _current_run_bytes(ctx, line) * busiest if line else 0.0
-    tail = max(footprint.excess_bytes * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), above)
-    footprint = replace(footprint, moments=sums, run_bytes=line.run if line else 0.0, excess_bytes=tail)
-    return replace(footprint, response=_update_response(ctx, busiest, worst - cache))
+    above = worst - line.base - _current_run_bytes(ctx, line) * busiest if line else 0.0
+    tail = max(footprint.excess_bytes * 0.5 ** (seconds / TAIL_HALF_LIFE_SECONDS), above)
+    return replace(footprint, moments=sums, run_bytes=line.run if line else 0.0, excess_bytes=tail)
 
 
 def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryResponse:
@@ -129,11 +140,13 @@ def _update_response(ctx: DecisionContext, runs: float, held: float) -> MemoryRe
     if at > then:
         # Evidence holds for the level at which it was seen: runs that have grown may respond differently.
         risen = max(bytes_moved, 0.0) / max(held, 1.0)
-        fade = 0.5 ** (min(at - then, RATE_SECONDS) / RESPONSE_HALF_LIFE_SECONDS + risen / RESPONSE_HALF_LIFE_RISE)
+        seconds = min(at - then, ctx.passes * RATE_SECONDS)
+        fade = 0.5 ** (seconds / RESPONSE_HALF_LIFE_SECONDS + risen / RESPONSE_HALF_LIFE_RISE)
         run_squares = fade * run_squares + runs_moved * runs_moved
         if ctx.observation.signal(SignalName.IN_FLIGHT).derived:  # add the random changes that a rate hides
             run_squares += runs * (at - then) / (at - then + ctx.amount(SignalName.SERVICE_TIME))
-        count, byte_squares = fade * count + 1, fade * byte_squares + bytes_moved * bytes_moved
+        count = fade * count + ctx.sample_weight(fade)
+        byte_squares = fade * byte_squares + bytes_moved * bytes_moved
     last = old.last if old.last and at == then else (at, runs, held)
     is_collected = runs_moved >= 0 and -bytes_moved > COLLECTED_SHARE * held_then
     return MemoryResponse(count, run_squares, byte_squares, last, peak, ctx.now if is_collected else old.collected_at)

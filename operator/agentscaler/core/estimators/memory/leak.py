@@ -93,9 +93,10 @@ def _advance(
     if window is None:
         return climb.steps, Floor(ctx.now, held, runs, held)
     if ctx.now - window.at < ctx.policy.window_seconds:
-        mean = window.runs + (runs - window.runs) / (window.samples + 1)
+        samples = window.samples + ctx.passes
+        mean = window.runs + ctx.passes * (runs - window.runs) / samples
         low, high = min(window.held_bytes, held), max(window.peak_bytes, held)
-        return climb.steps, Floor(window.at, low, mean, high, window.samples + 1)
+        return climb.steps, Floor(window.at, low, mean, high, samples)
     step = STEP_SHARE * limit
     steps = tuple(each for each in climb.steps if each.held_bytes <= window.held_bytes + step / 2)
     if steps and (erased := climb.steps[len(steps) :]):

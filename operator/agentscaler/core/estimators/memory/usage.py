@@ -44,7 +44,9 @@ def learn_usage(ctx: DecisionContext) -> Usage:
     elapsed, decay = ctx.elapsed, 0.5 ** (ctx.elapsed / PEAK_HALF_LIFE_SECONDS)
     smoothed = old.cores
     if cores is not None:
-        smoothed += (cores / target.ready_replicas - smoothed) * min(elapsed / CPU_SMOOTHING_SECONDS, 1.0)
+        share = min(elapsed / ctx.passes / CPU_SMOOTHING_SECONDS, 1.0)
+        weight = ctx.sample_weight((1.0 - share) ** ctx.passes)
+        smoothed += (cores / target.ready_replicas - smoothed) * share * weight
     peak = max(old.peak_bytes * decay, worst)
     has_grown = peak >= GROWTH_STEP * old.grown_bytes
     floors = old.floors_bytes

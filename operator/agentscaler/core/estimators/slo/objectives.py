@@ -50,7 +50,7 @@ def count_late(ctx: DecisionContext) -> Lateness:
     return Lateness(
         old.runs * fade + runs,
         old.late * fade + share * runs,
-        old.seconds * fade + ctx.elapsed,
+        old.seconds * fade + ctx.sample_weight(fade) * ctx.elapsed / ctx.passes,
         old.episodes * fade + (missed and not 0 <= ctx.now - old.late_at < ctx.policy.window_seconds),
         ctx.now if missed else old.late_at,
     )
@@ -66,7 +66,7 @@ def budget_burns(ctx: DecisionContext) -> bool:
 
 def count_ended(ctx: DecisionContext) -> Ended:
     """Count the runs that have completed since the last decision."""
-    old, elapsed = ctx.state.ended, min(ctx.elapsed, 2.0 * ctx.policy.interval_seconds)
+    old, elapsed = ctx.state.ended, min(ctx.elapsed, 2.0 * ctx.passes * ctx.policy.interval_seconds)
     fade, runs = exp(-elapsed / LASTING_SECONDS), ctx.amount(SignalName.REQUEST_RATE_60) * elapsed
     failed = runs * min(ctx.amount(SignalName.ERROR_RATIO), 1.0)
     return Ended(fade * old.runs + runs, fade * old.failed + failed, _usual_seconds(ctx))

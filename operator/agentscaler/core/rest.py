@@ -1,0 +1,259 @@
+"""The rest of an unused service, in which each pass repeats the last decision instead of computing it again.
+
+A rest begins only if the service has its fewest pods, its signals have stayed the same for a while, and the decision at
+the end of the rest would be the same as well. It ends with the first pass whose signals differ.
+
+Invariant: the controller learns from a rest what it would have learned from the single passes, so later decisions are
+the same as without a rest. The passes had the same signals apart from noise, so one update stands for several of them
+(`DecisionContext.passes`). If it counted as one sample, the memory model would give idle pods less weight, and the next
+burst would get other workers.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+from dataclasses import dataclass
+from math import inf
+from typing import Final, NamedTuple
+
+from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
+from agentscaler.core.constraints.modes import with_existing_replicas
+from agentscaler.core.constraints.schedules import apply_schedules, window
+from agentscaler.core.decide import decide
+from agentscaler.core.estimators.concurrency import cohorts
+from agentscaler.core.learn import build_context
+from agentscaler.core.model.cohort import Cohort
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.observation import Observation, Signal, SignalName
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import RECENT_SECONDS, ControllerState
+from agentscaler.core.model.target import Target
+from agentscaler.core.model.values import replace
+
+CALM_SECONDS: Final = 60.0
+"""How long nothing may change before a rest begins. It outlasts the delays with which problems are reported."""
+REST_SECONDS: Final = 600.0
+"""The longest rest. The decision that follows it updates the status, and may begin the next rest at once."""
+MEMORY_TOLERANCE: Final = 0.01
+"""The share by which memory may move during a rest. It is smaller than a step in the climb of a leak."""
+_MEMORY: Final = frozenset({SignalName.MEMORY_MAX_BYTES, SignalName.MEMORY_MEAN_BYTES})
+_NOISE: Final = {
+    SignalName.CPU_CORES: 0.02,
+    SignalName.SCRAPE_WAIT: 0.05,
+    SignalName.PROBE_RATE: 0.1,
+    SignalName.IDLE_TIME: inf,
+}
+"""How far these signals may move during a rest, each in its own unit. They are never constant in an unused service."""
+_SIGNS_OF_USE: Final = (
+    SignalName.IN_FLIGHT,
+    SignalName.QUEUE_DEPTH,
+    SignalName.REQUEST_RATE_60,
+    SignalName.REQUEST_RATE_120,
+    SignalName.REQUEST_RATE_300,
+    SignalName.REQUEST_RATE_600,
+    SignalName.REJECTED_RATE,
+    SignalName.REJECTED_BREAKER_RATE,
+    SignalName.UPSTREAM_CALL_RATE,
+    SignalName.BACKGROUND_RUNS,
+    SignalName.EXTERNAL_DEMAND,
+    SignalName.EXTERNAL_RUNNING,
+)
+
+
+class Pass(NamedTuple):
+    """What sets one pass of a rest apart from the others."""
+
+    scraped_at: float
+    """When its runs were scraped, in Unix seconds."""
+    cohort: Cohort | None
+    """It has no runs, but its times decide where the next cohorts begin."""
+
+
+@dataclass(frozen=True)
+class Rest:
+    """A decision on an unused service, with its inputs and the passes that have repeated it. Times are Unix seconds."""
+
+    policy: Policy
+    target: Target
+    observation: Observation
+    """The signals that later ones are compared with."""
+    decision: Decision
+    calm_since: float
+    """Since when decisions have had the same inputs."""
+    until: float
+    """When the rest ends. It is the time of the decision if no pass may repeat it."""
+    state: ControllerState
+    """The controller state without the `unlearned` passes."""
+    latest: Observation
+    passed_at: float
+    """The signals and the time of the latest pass."""
+    unlearned: tuple[Pass, ...] = ()
+    """The passes that `state` has not learned from. They include the latest one, if there are any."""
+
+    @property
+    def is_in_progress(self) -> bool:
+        """Whether later passes may repeat the decision."""
+        return self.until > self.decision.state.decided_at
+
+
+def is_unused(observation: Observation) -> bool:
+    """Return whether no signal shows a run, a job or a provider call. That does not show that there is none."""
+    return not any(map(observation.at_least, _SIGNS_OF_USE))
+
+
+def after_decision(
+    previous: Rest | None, policy: Policy, target: Target, observation: Observation, decision: Decision
+) -> Rest | None:
+    """Return the rest that follows a decision, or None if the service is in use or may still change.
+
+    Args:
+        previous: The result for the previous decision, or None if anything but the signals has changed since then.
+        policy: The policy of the decision.
+        target: Its target.
+        observation: Its signals.
+        decision: The decision, which must have been applied completely.
+    """
+    if not is_unused(observation) or not _is_settled(policy, target, decision):
+        return None
+    now = decision.state.decided_at
+    calm_since = now
+    if previous is not None and previous.passed_at <= now and _has_same_signals(previous.observation, observation):
+        calm_since = previous.calm_since
+    rest = Rest(policy, target, observation, decision, calm_since, now, decision.state, observation, now)
+    if now - calm_since < CALM_SECONDS:
+        return rest
+    if not _would_last(rest):
+        return None  # The next attempt waits for another calm period, because it costs as much as a decision.
+    return replace(rest, until=now + REST_SECONDS)
+
+
+def may_repeat(rest: Rest, observation: Observation, now: float) -> bool:
+    """Return whether a pass with these signals may repeat the decision, provided that nothing else has changed."""
+    policy = rest.policy
+    is_on_time = 0 < now - rest.passed_at <= 2 * policy.interval_seconds
+    if not is_on_time or now >= rest.until or rest.state.leak is not None:
+        return False
+    if policy.replicas.schedules and window(policy.replicas, now) != window(policy.replicas, rest.passed_at):
+        return False
+    return observation is rest.latest or _has_same_signals(rest.observation, observation)
+
+
+def after_repeat(rest: Rest, observation: Observation, now: float) -> Rest:
+    """Return the rest after a pass that has repeated its decision."""
+    rest = replace(rest, latest=observation, passed_at=now, unlearned=(*rest.unlearned, _pass_of(observation)))
+    return replace(rest, state=state_after(rest), unlearned=()) if _ends_period(rest, now) else rest
+
+
+def state_after(rest: Rest) -> ControllerState:
+    """Return the controller state that has learned from all passes of a rest so far."""
+    if not rest.unlearned:
+        return rest.state
+    now = rest.passed_at
+    state = _with_earlier_passes(rest)
+    policy = _policy_at(rest.policy, rest.target, now)
+    learned = build_context(policy, rest.target, rest.latest, state, now, passes=len(rest.unlearned)).state
+    changes = tuple(change for change in learned.changes if now - change.at < MAX_PERIOD_SECONDS)
+    return replace(learned, decided_at=now, changes=changes)
+
+
+def ended(rest: Rest) -> Rest:
+    """Return a rest that allows no further repeat. It still tells the next decision how long it has been calm."""
+    return replace(rest, until=rest.decision.state.decided_at)
+
+
+def _ends_period(rest: Rest, now: float) -> bool:
+    """Return whether an estimator begins a new period in this pass. Learning later would shift all of its periods."""
+    state = rest.state
+    memory, served = state.climb.window, state.served.period
+    if memory is not None and state.decided_at - memory.at < rest.policy.window_seconds <= now - memory.at:
+        return True
+    return served is not None and state.decided_at - served.since < RECENT_SECONDS <= now - served.since
+
+
+def _with_earlier_passes(rest: Rest) -> ControllerState:
+    """Return the state with what it keeps of each single pass, for the unlearned passes before the latest one."""
+    state = rest.state
+    earlier = rest.unlearned[:-1]
+    cohort = state.cohort
+    span_seconds = cohorts.span_seconds(state.capacity, rest.latest)
+    for each in earlier:
+        cohort = cohorts.extended(cohort, each.cohort, span_seconds)
+    if rest.decision.work is None:
+        return replace(state, cohort=cohort)
+    # The forecast of a first burst compares it with the last scrapes.
+    last = state.work[-1]
+    times = dict.fromkeys(each.scraped_at for each in earlier if each.scraped_at > last.at)
+    return replace(state, cohort=cohort, work=(*state.work, *(replace(last, at=at) for at in times)))
+
+
+def _is_settled(policy: Policy, target: Target, decision: Decision) -> bool:
+    """Return whether the load is known to be zero, and calls for no other pods than those that are running."""
+    state = decision.state
+    if decision.changed or state.blind_observations or state.partial_since is not None or state.leak is not None:
+        return False
+    if target.rolling_out or target.remembered or target.ready_replicas != target.replicas:
+        return False
+    if decision.work is not None and any(each.load or each.ahead for each in state.work):
+        return False
+    return decision.recommended.replicas <= _policy_at(policy, target, state.decided_at).replicas.min
+
+
+def _would_last(rest: Rest) -> bool:
+    """Return whether the decision at the end of a whole rest would be the same. Many rules wait for a time to pass."""
+    interval_seconds = rest.policy.interval_seconds
+    repeats = int(REST_SECONDS // interval_seconds) - 1
+    seconds = repeats * interval_seconds
+    observation = _later(rest.observation, seconds)
+    passed_at = rest.passed_at + seconds
+    whole = replace(rest, latest=observation, passed_at=passed_at, unlearned=(_pass_of(observation),) * repeats)
+    decision = decide(rest.policy, rest.target, observation, state_after(whole), passed_at + interval_seconds)
+    return _effects(decision) == _effects(rest.decision)
+
+
+def _effects(decision: Decision) -> tuple[object, ...]:
+    """Return the parts of a decision that reach the pods or the conditions."""
+    hints = (decision.horizon_seconds, decision.preferred_runs, decision.trial_runs, decision.extra_runs)
+    conditions = [(each.type, each.status, each.reason) for each in decision.conditions]
+    return decision.settings, decision.recommended, decision.standby, decision.diagnosis, hints, conditions
+
+
+def _has_same_signals(before: Observation, after: Observation) -> bool:
+    if before.problems != after.problems or before.signals.keys() != after.signals.keys():
+        return False
+    if before.rate_seconds != after.rate_seconds or before.service_buckets != after.service_buckets:
+        return False
+    if after.calls or (after.cohort is not None and after.cohort.levels):
+        return False
+    if after.counts_cohorts not in {None, before.counts_cohorts}:
+        return False
+    for name, old in before.signals.items():
+        new = after.signals[name]
+        if new.health is not old.health or new.derived != old.derived:
+            return False
+        if new.value != old.value and not _is_noise(name, old, new):
+            return False
+    return True
+
+
+def _is_noise(name: SignalName, old: Signal, new: Signal) -> bool:
+    if old.value is None or new.value is None:
+        return False
+    tolerance = MEMORY_TOLERANCE * old.value if name in _MEMORY else _NOISE.get(name, 0.0)
+    return abs(new.value - old.value) <= tolerance
+
+
+def _later(observation: Observation, seconds: float) -> Observation:
+    """Return the same signals as if they had been observed later."""
+    signals = {
+        name: each if each.observed_at is None else dataclasses.replace(each, observed_at=each.observed_at + seconds)
+        for name, each in observation.signals.items()
+    }
+    return dataclasses.replace(observation, evaluated_at=observation.evaluated_at + seconds, signals=signals)
+
+
+def _pass_of(observation: Observation) -> Pass:
+    return Pass(observation.signal(SignalName.IN_FLIGHT).observed_at or observation.evaluated_at, observation.cohort)
+
+
+def _policy_at(policy: Policy, target: Target, now: float) -> Policy:
+    return apply_schedules(with_existing_replicas(policy, target.replicas), target.replicas, now)
