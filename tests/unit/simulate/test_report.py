@@ -15,7 +15,8 @@ from agentscaler.simulate.engine.model import Variant, Workers
 from agentscaler.simulate.report.comparison import Course, Report, means
 from agentscaler.simulate.report.figures import MAX_POINTS, colours, course, pareto
 from agentscaler.simulate.steps import Steps, losses, shortened
-from agentscaler.simulate.traces import synthetic
+from agentscaler.simulate.traces import arrivals
+from agentscaler.simulate.traces.recording import Trace
 
 pytestmark = [pytest.mark.slow, pytest.mark.simulator]
 
@@ -68,7 +69,8 @@ def row(policy: str = "agentscaler", **values: Any) -> dict[str, Any]:
 
 @pytest.mark.parametrize("seconds", [4, 100, 1205])
 def test_a_runs_steps_add_up_to_its_row(seconds: int) -> None:
-    load = synthetic.with_rate("load", np.full(seconds, 3.0), seed=1)
+    rng = np.random.default_rng([1, 0x7ACE])
+    load = Trace("load", arrivals.poisson(np.full(seconds, 3.0), 1.0, rng), float(seconds))
     variant = Variant(outages=True, workers=Workers.FROZEN)
     (done,) = compare(load, [contestant("static:replicas=2")], variant, seed=1, with_steps=True, reference=False)
     found, row = done.steps, done.row

@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from agentscaler.simulate.baselines.clairvoyant import clairvoyant_hours, fluid_hours, static_replicas
+from agentscaler.simulate.baselines.clairvoyant import clairvoyant_hours, static_replicas
 from agentscaler.simulate.engine.model import Variant, Workers
 from agentscaler.simulate.engine.world import Orders
 from agentscaler.simulate.policies import Static
@@ -44,7 +44,8 @@ def test_the_clairvoyant_lies_between_the_fluid_bound_and_the_best_constant() ->
     case = prepare(trace(), Variant(), 0)
     assert case.clairvoyant_hours is not None
     constant = static_replicas(case.workload, MODEL) * case.workload.duration_seconds / 3600
-    assert fluid_hours(case.workload, MODEL) < case.clairvoyant_hours <= constant
+    fluid = case.workload.held_seconds(MODEL).sum() / MODEL.parallel_runs / 3600
+    assert fluid < case.clairvoyant_hours <= constant
 
 
 def test_clairvoyant_requests_pods_one_startup_time_ahead() -> None:

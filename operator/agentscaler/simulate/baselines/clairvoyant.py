@@ -62,11 +62,6 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
     return best
 
 
-def fluid_hours(workload: Workload, model: ServiceModel) -> float:
-    """Return a lower bound on the replica-hours of any policy that serves all requests with fixed workers."""
-    return float(workload.held_seconds(model).sum()) / model.parallel_runs / 3600
-
-
 def static_replicas(workload: Workload, model: ServiceModel) -> int:
     """Return the smallest constant replica count with at most 1 % late requests."""
     seconds = int(np.ceil(workload.duration_seconds))

@@ -9,7 +9,6 @@ from collections.abc import Callable
 
 import numpy as np
 
-from agentscaler.simulate.traces import arrivals
 from agentscaler.simulate.traces.recording import Rates, Recording, Trace
 from agentscaler.simulate.traces.table import Floats
 
@@ -80,12 +79,6 @@ def recording(name: str) -> Recording:
 def trace(name: str, *, seed: int, scale: float = 1.0) -> Trace:
     """Draw the named synthetic load for this seed. Raise KeyError if it is not in `SHAPES`."""
     return recording(name).trace(seed=seed, scale=scale)
-
-
-def with_rate(name: str, rates_per_second: Floats, *, seed: int) -> Trace:
-    """Draw Poisson requests from one rate per second."""
-    rng = np.random.default_rng([seed, 0x7ACE])
-    return Trace(name, arrivals.poisson(rates_per_second, 1.0, rng), float(len(rates_per_second)))
 
 
 def call_seconds(count: int, rng: np.random.Generator) -> Floats:
