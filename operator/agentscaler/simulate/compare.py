@@ -25,6 +25,8 @@ from agentscaler.simulate.traces.trace import NO_HINTS, Hints, read
 
 USUAL: Final = ("agentscaler", "hpa-cpu", "hpa-inflight", "keda", "kpa")
 """The policies that are compared by default."""
+SEARCH_SIMULATIONS: Final = 50
+"""The approximate number of simulations in a search for the best fixed pair: a bisection for each worker limit."""
 SYNTHETIC: Final = "synthetic:"
 _MINIMUMS: Final = {"target": 0.01, "workers": 1, "workers_max": 1, "replicas_max": 1, "interval_seconds": 1}
 """Lower bounds of the policy parameters that must not be 0."""
@@ -117,9 +119,15 @@ def traces(found: Recording, *, seed: int, scale: float) -> Iterator[Trace]:
 
 
 def hindsight(
-    trace: Trace, variant: Variant, seed: int, *, started: Callable[[str], None], advance: Callable[[], None]
+    trace: Trace,
+    variant: Variant,
+    seed: int,
+    *,
+    started: Callable[[str], None],
+    advance: Callable[[], None],
+    interpreted: bool = False,
 ) -> Pair | None:
-    """Search for the best fixed pair on one draw of a trace. This takes about 50 simulations.
+    """Search for the best fixed pair on one draw of a trace. This takes about `SEARCH_SIMULATIONS`.
 
     Args:
         trace: The requests.
@@ -127,8 +135,10 @@ def hindsight(
         seed: The seed of all draws.
         started: Called with a description of each simulation.
         advance: Called once per worker limit.
+        interpreted: Whether Python interprets the kernel.
     """
-    case, limits = _case(trace, variant, seed, reference=False), set()
+    case = _case(trace, variant, seed, reference=False, interpreted=interpreted)
+    limits = set()
 
     def run(pair: Pair) -> Row:
         if pair.limit not in limits:
@@ -148,8 +158,10 @@ def compare(
     *,
     with_steps: bool = False,
     started: Callable[[str], None] | None = None,
+    progress: Callable[[float], None] | None = None,
     reference: bool = True,
     pair: Pair | None = None,
+    interpreted: bool = False,
 ) -> Iterator[Done]:
     """Run all policies on the same requests with the same draws.
 
@@ -160,20 +172,22 @@ def compare(
         seed: The seed of all draws.
         with_steps: Whether each result includes its course over time.
         started: Called with a description of each simulation.
+        progress: Called during each policy's simulation with the share of it that is done.
         reference: Whether to compute the clairvoyant cost.
         pair: The best fixed pair, if it was searched for.
+        interpreted: Whether Python interprets the kernel.
     """
     report = started or (lambda _: None)
     if reference:
         report("clairvoyant")
-    case = _case(trace, variant, seed, reference=reference)
+    case = _case(trace, variant, seed, reference=reference, interpreted=interpreted)
     if pair is not None:
         report("best fixed pair")
         case = replace(case, hindsight_hours=simulate(case, _fixed(pair)).replica_hours)
     for each in contestants:
         report(each.name)
         policy, noted = each.make(case), Timeline() if with_steps else None
-        world, actions, hours = play(case, policy, noted)
+        world, actions, hours = play(case, policy, noted, progress)
         row = score(
             world,
             actions,
@@ -185,9 +199,10 @@ def compare(
         yield Done(row, steps(world, noted, hours) if noted is not None else None)
 
 
-def _case(trace: Trace, variant: Variant, seed: int, *, reference: bool) -> Case:
+def _case(trace: Trace, variant: Variant, seed: int, *, reference: bool, interpreted: bool) -> Case:
     folder = suite.folder()
-    return prepare(trace, variant, seed, measured_calls(folder) if folder else None, reference=reference)
+    case = prepare(trace, variant, seed, measured_calls(folder) if folder else None, reference=reference)
+    return replace(case, interpreted=interpreted)
 
 
 def _fixed(pair: Pair) -> Hpa:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from math import inf, isfinite
 
@@ -78,6 +79,8 @@ class Case:
     variant: Variant
     clairvoyant_hours: float | None = None
     hindsight_hours: float | None = None
+    interpreted: bool = False
+    """Whether Python interprets the kernel, which saves its compilation."""
 
 
 def prepare(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None, *, reference: bool = True) -> Case:
@@ -112,11 +115,20 @@ def simulate(case: Case, policy: str | Policy, timeline: Timeline | None = None,
     return row
 
 
-def play(case: Case, policy: Policy, timeline: Timeline | None = None) -> tuple[World, Actions, float]:
-    """Run a policy on a case. Return the final world, the policy's actions and the replica-hours."""
+def play(
+    case: Case, policy: Policy, timeline: Timeline | None = None, progress: Callable[[float], None] | None = None
+) -> tuple[World, Actions, float]:
+    """Run a policy on a case. Return the final world, the policy's actions and the replica-hours.
+
+    Args:
+        case: the result of `prepare`.
+        policy: a new policy object.
+        timeline: filled in if given.
+        progress: called before each decision with the share of the trace that is simulated.
+    """
     workload, variant = case.workload, case.variant
     scale_in, live, breaker = policies.traits(policy)
-    world = World(workload, variant, breaker=breaker, scale_in=scale_in, live=live)
+    world = World(workload, variant, breaker=breaker, scale_in=scale_in, live=live, interpreted=case.interpreted)
     begin = getattr(policy, "begin", None)
     if begin is not None:
         begin(variant, world.first_replicas)
@@ -126,6 +138,8 @@ def play(case: Case, policy: Policy, timeline: Timeline | None = None) -> tuple[
     worker_changes = 0
     while now < end:
         world.advance(now)
+        if progress is not None:
+            progress(now / end)
         view = world.view()
         if timeline is not None:
             timeline.note(world, view.ready_replicas)

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
+from queue import SimpleQueue
 from typing import Any
 
 import pytest
@@ -15,9 +17,10 @@ from typer.core import TyperCommand
 from typer.testing import CliRunner, Result
 
 from agentscaler.cli import app
-from agentscaler.cli.simulation import simulate_run
+from agentscaler.cli.simulation import progress, simulate_run
 from agentscaler.cli.simulation.simulate import TakesSeveralValues
 from agentscaler.cli.simulation.simulate_options import RoutingChoice, ValuesChoice
+from agentscaler.simulate.engine.execution import Execution
 from agentscaler.simulate.engine.model import Routing
 from agentscaler.simulate.traces.columns import Values
 from tests.support.api.corpus import owned
@@ -110,6 +113,30 @@ def test_stdout_contains_only_json(brief: Path) -> None:
     assert result.exit_code == 0, result.output
     assert len(json.loads(result.stdout)) == 1
     assert "static:replicas=2" in result.stderr
+
+
+def test_a_compilation_is_announced_on_stderr(brief: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    arguments = ("--trace", brief, "--policy", "static:replicas=2", "keda", "--seeds", 2)
+    monkeypatch.setattr(progress, "choose", lambda _: Execution.INTERPRET)
+    quiet = invoke(*arguments)
+    monkeypatch.setattr(progress, "choose", lambda _: Execution.COMPILE)
+    announced = invoke(*arguments)
+    assert "Compiling" not in quiet.stderr
+    assert re.match(r"Compiling the simulator's kernel, .* about 1,\d{3} requests\. That takes", announced.stderr)
+    assert announced.stdout == quiet.stdout
+
+
+def test_a_pipe_gets_lines_of_progress(capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    lines: SimpleQueue[str] = SimpleQueue()
+    monkeypatch.setattr(progress, "LINE_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr(sys.stderr, "write", lines.put)
+    with progress.bar(4) as shown:
+        shown.advance()
+        shown.advance_partly(0.5)
+        shown.describe("load, seed 0: keda")
+        line = next(line for line in iter(lambda: lines.get(timeout=60), None) if "keda" in line)
+    assert re.fullmatch(r"37 % done after \d+ s \(load, seed 0: keda\)", line)
+    assert capsys.readouterr().out == ""
 
 
 @pytest.mark.full

@@ -13,7 +13,8 @@ from agentscaler.cli.common.formatting import clock
 from agentscaler.cli.common.manifest import read_manifest, spec_of
 from agentscaler.cli.simulation.backtest_history import Archive, Period, period
 from agentscaler.cli.simulation.backtest_service import Service
-from agentscaler.cli.simulation.comparison_output import bar, screen, table, writable, write_report, write_rows
+from agentscaler.cli.simulation.comparison_output import screen, table, writable, write_report, write_rows
+from agentscaler.cli.simulation.progress import bar, chooses_interpreter
 from agentscaler.cli.simulation.simulate_variant import routing_note
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.wording import counted
@@ -188,6 +189,8 @@ def _simulate(
     step = history.step_seconds
     rows: list[dict[str, Any]] = []
     courses: list[Course] = []
+    requests = sum(max_requests(history, [span]) for span in spans)
+    interpreted = chooses_interpreter(round(seeds * len(policies) * requests))
     with bar(seeds * len(spans) * len(policies)) as shown:
         for seed in range(seeds):
             found: dict[str, list[Row]] = {name: [] for name in policies}
@@ -196,7 +199,14 @@ def _simulate(
                 load = trace(history, span, seed)
                 contestants = _contestants(of, policies, history.started_at + span.first * step)
                 for done in compare(
-                    load, contestants, variant, seed, with_steps=plots and seed == 0, started=shown.describe
+                    load,
+                    contestants,
+                    variant,
+                    seed,
+                    with_steps=plots and seed == 0,
+                    started=shown.describe,
+                    progress=shown.advance_partly,
+                    interpreted=interpreted,
                 ):
                     found[done.row.policy].append(done.row)
                     if done.steps is not None:

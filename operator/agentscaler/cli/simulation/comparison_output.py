@@ -1,16 +1,14 @@
-"""What `simulate` and `backtest` share: policy names, the progress bar, the table and the output files."""
+"""What `simulate` and `backtest` share: policy names, the table and the output files."""
 
 from __future__ import annotations
 
 import json
 import sys
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 from rich.console import Console
-from rich.progress import BarColumn, MofNCompleteColumn, Progress, TextColumn, TimeElapsedColumn, TimeRemainingColumn
 from rich.table import Table
 
 from agentscaler.cli.common.cluster import CliError
@@ -51,38 +49,6 @@ def contestants(names: Sequence[str]) -> list[Contestant]:
         ]
     except UnknownPolicyError as error:
         raise CliError(str(error), exit_code=2) from error
-
-
-class Bar:
-    """A progress bar on standard error. It is hidden unless that is a terminal."""
-
-    def __init__(self, progress: Progress, total: int) -> None:
-        self._progress = progress
-        self._task = progress.add_task("", total=total)
-
-    def describe(self, what: str) -> None:
-        """Show what is in progress."""
-        self._progress.update(self._task, description=what)
-
-    def advance(self) -> None:
-        """Mark one step as done."""
-        self._progress.advance(self._task)
-
-
-@contextmanager
-def bar(total: int) -> Iterator[Bar]:
-    """Show a progress bar with `total` steps until the block ends."""
-    columns = (
-        TextColumn("{task.description}"),
-        BarColumn(),
-        MofNCompleteColumn(),
-        TimeElapsedColumn(),
-        TextColumn("left"),
-        TimeRemainingColumn(),
-    )
-    screen = Console(stderr=True)
-    with Progress(*columns, console=screen, disable=not screen.is_terminal, transient=True) as progress:
-        yield Bar(progress, total)
 
 
 def table(rows: Sequence[Mapping[str, Any]]) -> Table:

@@ -9,8 +9,6 @@ from typing import Any, Final
 
 from agentscaler.cli.common.cluster import CliError
 from agentscaler.cli.simulation.comparison_output import (
-    Bar,
-    bar,
     contestants,
     screen,
     table,
@@ -18,10 +16,11 @@ from agentscaler.cli.simulation.comparison_output import (
     write_report,
     write_rows,
 )
+from agentscaler.cli.simulation.progress import Bar, bar, chooses_interpreter
 from agentscaler.cli.simulation.simulate_options import DecimalMark, ServiceOptions, TraceOptions
 from agentscaler.cli.simulation.simulate_variant import agent_notes, for_trace, routing_note, variant_of
 from agentscaler.core.model.wording import counted
-from agentscaler.simulate.compare import Contestant, compare, hindsight, recording, traces
+from agentscaler.simulate.compare import SEARCH_SIMULATIONS, Contestant, compare, hindsight, recording, traces
 from agentscaler.simulate.engine.model import Variant
 from agentscaler.simulate.engine.world import TooManyPodsError
 from agentscaler.simulate.hindsight import LIMITS, SLO_PERCENT, Pair
@@ -67,18 +66,30 @@ def run(
     found_pairs: dict[str, Pair | None] = {}
     with bar(loads * (seeds * len(chosen) + (len(LIMITS) if pairs else 0))) as shown:
         try:
+            simulations = seeds * len(chosen) + (SEARCH_SIMULATIONS if pairs else 0)
+            interpreted = chooses_interpreter(simulations * _requests(recordings, files.scale))
             for found in recordings:
                 for seed in range(seeds):
                     for trace in traces(found, seed=seed, scale=files.scale):
                         variant = for_trace(service, options, trace.duration_seconds)
                         plots = report is not None and seed == 0
                         if pairs and trace.name not in found_pairs:
-                            progress = partial(_show_progress, shown, trace.name)
+                            describe = partial(_show_progress, shown, trace.name)
                             found_pairs[trace.name] = hindsight(
-                                trace, variant, seed, started=progress, advance=shown.advance
+                                trace, variant, seed, started=describe, advance=shown.advance, interpreted=interpreted
                             )
                         pair = found_pairs.get(trace.name)
-                        course = _cell(trace, chosen, variant, seed, rows=rows, plots=plots, shown=shown, pair=pair)
+                        course = _cell(
+                            trace,
+                            chosen,
+                            variant,
+                            seed,
+                            rows=rows,
+                            plots=plots,
+                            shown=shown,
+                            pair=pair,
+                            interpreted=interpreted,
+                        )
                         courses += [course] if plots else []
         except (TraceError, TooManyPodsError) as error:
             raise CliError(str(error), exit_code=2) from error
@@ -96,6 +107,11 @@ def run(
         title = f"Simulated: {', '.join(names[:MAX_NAMED])}" + (", ..." if len(names) > MAX_NAMED else "")
         note = f"{counted(seeds, 'seed')}, scale {files.scale:g}. The plots show seed 0."
         write_report(report, Report(title, rows, courses, [note, *notes]))
+
+
+def _requests(recordings: Sequence[Recording], scale: float) -> int:
+    """Count the requests that the first seed draws from all recordings."""
+    return sum(len(trace) for found in recordings for trace in traces(found, seed=0, scale=scale))
 
 
 def _pair_note(trace: str, pair: Pair | None) -> str:
@@ -117,11 +133,22 @@ def _cell(
     plots: bool,
     shown: Bar,
     pair: Pair | None,
+    interpreted: bool,
 ) -> Course:
     """Run all policies on one draw of a trace, and append their results to `rows`."""
     runs = {}
-    progress = partial(_show_progress, shown, f"{trace.name}, seed {seed}")
-    for done in compare(trace, chosen, variant, seed, with_steps=plots, started=progress, pair=pair):
+    describe = partial(_show_progress, shown, f"{trace.name}, seed {seed}")
+    for done in compare(
+        trace,
+        chosen,
+        variant,
+        seed,
+        with_steps=plots,
+        started=describe,
+        progress=shown.advance_partly,
+        pair=pair,
+        interpreted=interpreted,
+    ):
         rows.append(done.row.published())
         if done.steps is not None:
             runs[done.row.policy] = done.steps

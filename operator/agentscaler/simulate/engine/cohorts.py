@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from math import log
 
+import numpy as np
+
 from agentscaler.simulate.engine import state as c
 from agentscaler.simulate.engine.compiled import compiled, inlined
 from agentscaler.simulate.engine.overload import REFUSAL_SECONDS
@@ -48,7 +50,8 @@ def count_runs(s: State, p: int, t: float) -> None:
             continue
         seconds = horizon
         if s.fate[r] == c.DONE:
-            seconds = s.latency[r] - s.wait[r]
+            # The compiled kernel subtracts in single precision, so the interpreted one must round too.
+            seconds = float(np.float32(s.latency[r] - s.wait[r]))
         elif s.fate[r] == c.DECLINED:
             seconds = REFUSAL_SECONDS
         speed = horizon / min(max(seconds, horizon / s.constants[c.MAX_SPEED]), horizon)

@@ -3,6 +3,10 @@
 Vectorized numpy does not fit: queues, memory and breakers affect each other from one event to the next, so nothing can
 run in parallel. The kernel simulates a day in about a second. The rest of the time goes to the policy, which is plain
 Python.
+
+Python can also interpret the kernel, and then passes memoryviews instead of arrays (see `execution`). A function of the
+kernel must therefore read and write single elements, without slices. It must also take `exp` and `log` from `math`,
+because numpy can round them differently.
 """
 
 from __future__ import annotations

@@ -201,7 +201,8 @@ def create_pod(s: State, t: float) -> int:
         p += 1
     if p == c.MAX_PODS:
         return -1
-    s.pod_ints[p, :] = 0
+    for n in range(c.POD_INTS):
+        s.pod_ints[p, n] = 0
     s.pods[p, c.CREATED] = t
     s.pods[p, c.DEADLINE] = np.inf
     s.pod_ints[p, c.ORDINAL] = s.ints[c.CREATED_PODS]
@@ -209,7 +210,8 @@ def create_pod(s: State, t: float) -> int:
     s.pod_ints[p, c.POD_IMAGE] = s.ints[c.IMAGE]
     s.pods[p, c.POOL], s.pods[p, c.RESOURCE_SHARE] = s.constants[c.POOL_SIZE], s.constants[c.CONTENTION]
     s.pods[p, c.PACE] = s.constants[c.SLOW_POD_PACE] if pod_draw(s, p, 0) < s.constants[c.SLOW_POD_SHARE] else 1.0
-    s.counters[p, :] = 0.0
+    for n in range(c.POD_COUNTERS):
+        s.counters[p, n] = 0.0
     _begin(s, p, t)
     s.live[s.ints[c.LIVE]] = p
     s.ints[c.LIVE] += 1
@@ -242,6 +244,7 @@ def oom_kill(s: State, p: int, t: float) -> None:
         return
     s.pod_ints[p, c.RESTARTS] += 1
     s.pods[p, c.KILLED_AT] = t
-    s.counters[p, :] = 0.0
-    s.exported[p, :] = 0.0
+    for n in range(c.POD_COUNTERS):
+        s.counters[p, n] = 0.0
+        s.exported[p, n] = 0.0
     _begin(s, p, t)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import exp
+
 import numpy as np
 
 from agentscaler.simulate.engine import state as c
@@ -20,7 +22,7 @@ QUEUE_SECONDS, QUEUE_GROWTH = 30.0, 10.0
 
 @inlined
 def _recent_starts(s: State, t: float) -> float:
-    return float(s.world[c.RECENT_STARTS] * np.exp((s.world[c.STARTED_AT] - t) / QUEUE_SECONDS))
+    return float(s.world[c.RECENT_STARTS] * exp((s.world[c.STARTED_AT] - t) / QUEUE_SECONDS))
 
 
 @inlined

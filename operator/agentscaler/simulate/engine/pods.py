@@ -69,7 +69,8 @@ def call_outcome(s: State, r: int, t: float) -> int:
 @inlined
 def _set_times(s: State, p: int, k: int) -> None:
     """Schedule the events of a new run on its pod's clock."""
-    times, constants, now = s.slot_times[p, k], s.constants, s.pods[p, c.CLOCK]
+    constants = s.constants
+    now = s.pods[p, c.CLOCK]
     r, outcome = s.slot_ints[p, k, c.REQUEST], s.slot_ints[p, k, c.OUTCOME]
     if outcome == c.OK:
         spared = look_up(s, p, r)
@@ -77,20 +78,20 @@ def _set_times(s: State, p: int, k: int) -> None:
         s.world[c.TOKENS_CACHED] += spared
         longer = constants[c.SECONDS_PER_TOKEN] * (s.base_cached[r] - spared)
         service, share = max(s.service[r] + longer, MIN_SECONDS), s.peak_start[r]
-        times[c.REPLY] = now + min(s.reply[r], service)
-        times[c.PEAK_ON] = now + share * service
-        times[c.PEAK_OFF] = now + (share + constants[c.PEAK_SHARE]) * service
-        times[c.END] = now + service
+        s.slot_times[p, k, c.REPLY] = now + min(s.reply[r], service)
+        s.slot_times[p, k, c.PEAK_ON] = now + share * service
+        s.slot_times[p, k, c.PEAK_OFF] = now + (share + constants[c.PEAK_SHARE]) * service
+        s.slot_times[p, k, c.END] = now + service
         return
     after = constants[c.ERROR_AFTER]
     if outcome == c.HANGS:
         after = constants[c.HANG_AFTER]
     elif outcome == c.THROTTLED:
         after = constants[c.THROTTLED_AFTER]
-    times[c.REPLY] = now + after
-    times[c.PEAK_ON] = np.inf
-    times[c.PEAK_OFF] = np.inf
-    times[c.END] = now + after
+    s.slot_times[p, k, c.REPLY] = now + after
+    s.slot_times[p, k, c.PEAK_ON] = np.inf
+    s.slot_times[p, k, c.PEAK_OFF] = np.inf
+    s.slot_times[p, k, c.END] = now + after
 
 
 @inlined

@@ -12,8 +12,8 @@ from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, MAX_SPEED, QU
 from agentscaler.core.model.open_calls import WARM_UP_SECONDS
 from agentscaler.core.model.settings import Breaker
 from agentscaler.simulate.engine import state as c
-from agentscaler.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM, begin, count_pods, resize
-from agentscaler.simulate.engine.kernel import advance
+from agentscaler.simulate.engine.execution import kernel
+from agentscaler.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM
 from agentscaler.simulate.engine.model import MEGABYTE, Refusal, Resource, Routing, ServiceModel, Variant
 from agentscaler.simulate.engine.scrape import View
 from agentscaler.simulate.engine.state import Floats
@@ -58,6 +58,7 @@ class World:
         scale_in: str = "newest",
         live: bool = False,
         replicas: int | None = None,
+        interpreted: bool = False,
     ) -> None:
         """Set up the service.
 
@@ -68,7 +69,9 @@ class World:
             scale_in: a key of `SCALE_IN`.
             live: whether to keep per-second statistics.
             replicas: the initial number of ready pods; None: as the variant says, or derived from the workload.
+            interpreted: whether Python interprets the kernel, which saves its compilation.
         """
+        self._kernel = kernel(interpreted=interpreted)
         self.workload, self.variant = workload, variant
         phase = workload.phase * DECISION_SECONDS
         self.decision_phase = phase
@@ -99,7 +102,7 @@ class World:
             world[c.NEXT_SECOND] = 1.0
         replicas = variant.first_replicas if replicas is None else replicas
         self.first_replicas = workload.first_replicas(variant.model) if replicas is None else replicas
-        begin(self.state, self.first_replicas, scrape_phase)
+        self._kernel.begin(self.state, self.first_replicas, scrape_phase)
         self._view = View(self.state, scrape_phase, live=live)
 
     @property
@@ -122,16 +125,16 @@ class World:
         """Run the kernel. Stop it at the start of a rollout, and in a rollout whenever a pod becomes ready."""
         s, rollout = self.state, self.variant.rollout
         if rollout is not None and rollout.at_seconds <= until and not s.ints[c.IMAGE]:
-            advance(s, float(rollout.at_seconds))
+            self._kernel.advance(s, float(rollout.at_seconds))
             s.constants[c.POOL_SIZE], s.constants[c.CONTENTION] = rollout.pool_size or inf, rollout.resource_share
             s.ints[c.IMAGE] += 1
             s.ints[c.VERSION] += 1
-        while s.ints[c.IMAGE] and count_pods(s, True) and self.now < until:
-            resize(s, int(s.ints[c.WANTED]), self._scale_in)
+        while s.ints[c.IMAGE] and self._kernel.count_pods(s, True) and self.now < until:
+            self._kernel.resize(s, int(s.ints[c.WANTED]), self._scale_in)
             live = s.live[: s.ints[c.LIVE]]
             starting = live[s.pod_ints[live, c.STATUS] == c.STARTING]
-            advance(s, float(s.pods[starting, c.READY_AT].min(initial=until)))
-        advance(s, until)
+            self._kernel.advance(s, float(s.pods[starting, c.READY_AT].min(initial=until)))
+        self._kernel.advance(s, until)
 
     def view(self) -> View:
         """Return what a policy can see now. Each call updates and returns the same object."""
@@ -141,8 +144,8 @@ class World:
         """Change replicas at once, and the other settings after the delivery delay."""
         s = self.state
         if orders.replicas != s.ints[c.WANTED]:
-            resize(s, orders.replicas, self._scale_in)
-            if count_pods(s, False) + count_pods(s, True) < orders.replicas:
+            self._kernel.resize(s, orders.replicas, self._scale_in)
+            if self._kernel.count_pods(s, False) + self._kernel.count_pods(s, True) < orders.replicas:
                 raise TooManyPodsError(
                     f"A policy requested {orders.replicas} replicas, but the simulator supports at most "
                     f"{c.MAX_PODS} pods. Lower the load or the maximum replica count."
