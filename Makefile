@@ -174,8 +174,8 @@ docs: $(DOCS_READY) ## Build the documentation site in build/site; any warning f
 docs-serve: docs ## Build the site and serve it at http://127.0.0.1:8000
 	$(DOCS_VENV)/bin/python -m http.server --bind 127.0.0.1 --directory build/site 8000
 
-bench-scale: linux setup ## Measure the operator with N objects on a real control plane (BASELINE=ref adds another commit, JSON=file saves the results)
-	$(BIN)/python -m benchmarks.scale --objects $(N) $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
+bench-scale: linux setup ## Measure the operator with N objects on a real control plane (FLEET=busy, idle or asleep instead of mixed, BASELINE=ref adds another commit, JSON=file saves the results)
+	$(BIN)/python -m benchmarks.scale --objects $(N) $(addprefix --fleet=,$(FLEET)) $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
 
 bench-wake: tools ## Measure the first response after sleep and the cost of a standby gate, on kind (about 15 minutes)
 	$(BIN)/python -m benchmarks.wake

@@ -20,8 +20,9 @@ import aiohttp
 import yaml
 from aiohttp import web
 
-from benchmarks.scale.agents import Pod, Service
+from benchmarks.scale.agents import Containers, Gate, Pod, Service
 from benchmarks.scale.gates import Gates
+from benchmarks.scale.series import Series
 
 NAME_LABEL = "agentscaler.dev/name"
 STANDBY_LABEL = "agentscaler.dev/standby"
@@ -37,11 +38,13 @@ class Exporter:
     """All services and their pods.
 
     Args:
+        series: The series of each gate.
         runs: The load of each service, by `namespace/name`.
         ports: The ports that Prometheus scrapes.
     """
 
-    def __init__(self, runs: Mapping[str, float], ports: Sequence[int]) -> None:
+    def __init__(self, series: Series, runs: Mapping[str, float], ports: Sequence[int]) -> None:
+        self._gate = Gate(series)
         self.gates: Gates | None = None
         self._ports = tuple(ports)
         self._services = {key: Service(value) for key, value in runs.items()}
@@ -52,14 +55,18 @@ class Exporter:
         service = self._services.get(f"{metadata['namespace']}/{metadata['labels'][NAME_LABEL]}")
         if service is not None and not service.runs and self.gates is not None:
             self.gates.pod(body)
-        if service is None or STANDBY_LABEL in metadata["labels"]:
+        if service is None:
             return
         conditions = body.get("status", {}).get("conditions", ())
         ready = any(each["type"] == "Ready" and each["status"] == "True" for each in conditions)
+        namespace, name = metadata["namespace"], metadata["name"]
         if kind == "DELETED" or "deletionTimestamp" in metadata or not ready:
-            service.pods.pop(metadata["name"], None)
-        elif metadata["name"] not in service.pods:
-            service.pods[metadata["name"]] = Pod(metadata["namespace"], metadata["name"], time.time())
+            service.pods.pop(name, None)
+            service.standbys.pop(name, None)
+        elif STANDBY_LABEL in metadata["labels"]:
+            service.standbys.setdefault(name, Containers(namespace, name, time.time(), ("gate", "pause")))
+        elif name not in service.pods:
+            service.pods[name] = Pod(self._gate, namespace, name, time.time())
 
     def config_map(self, kind: str, body: Body) -> None:
         """Process a ConfigMap event. Its settings apply at once."""
@@ -73,13 +80,15 @@ class Exporter:
         assert request.transport is not None
         share = self._ports.index(request.transport.get_extra_info("sockname")[1])
         now = time.time()
-        text = "".join(
-            pod.text(service, now)
-            for service in self._services.values()
-            for name, pod in service.pods.items()
-            if zlib.crc32(name.encode()) % len(self._ports) == share
-        )
-        return web.Response(text=text, headers={"Content-Type": CONTENT_TYPE})
+
+        def belongs(name: str) -> bool:
+            return zlib.crc32(name.encode()) % len(self._ports) == share
+
+        texts: list[str] = []
+        for service in self._services.values():
+            texts += (pod.text(service, now) for name, pod in service.pods.items() if belongs(name))
+            texts += (standby.text(now) for name, standby in service.standbys.items() if belongs(name))
+        return web.Response(text="".join(texts), headers={"Content-Type": CONTENT_TYPE})
 
     async def set_runs(self, request: web.Request) -> web.Response:
         """Change the load of one service, and respond with the time of the change."""
@@ -128,9 +137,9 @@ def connect(kubeconfig: Path) -> aiohttp.ClientSession:
     )
 
 
-async def serve(kubeconfig: Path, runs: Mapping[str, float], ports: Sequence[int]) -> None:
+async def serve(kubeconfig: Path, series: Series, runs: Mapping[str, float], ports: Sequence[int]) -> None:
     """Serve until the process is ended."""
-    exporter = Exporter(runs, ports)
+    exporter = Exporter(series, runs, ports)
     application = web.Application()
     application.router.add_get("/metrics", exporter.metrics)
     application.router.add_post("/runs", exporter.set_runs)
@@ -148,10 +157,12 @@ def main() -> None:
     """Run the exporter."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--kubeconfig", type=Path, required=True)
+    parser.add_argument("--scrape", type=Path, required=True, help="the text of a real gate's scrape")
     parser.add_argument("--runs", type=Path, required=True, help="JSON: work by namespace/name")
     parser.add_argument("--port", type=int, action="append", required=True)
     arguments = parser.parse_args()
-    asyncio.run(serve(arguments.kubeconfig, json.loads(arguments.runs.read_text()), arguments.port))
+    series = Series(arguments.scrape.read_text())
+    asyncio.run(serve(arguments.kubeconfig, series, json.loads(arguments.runs.read_text()), arguments.port))
 
 
 if __name__ == "__main__":

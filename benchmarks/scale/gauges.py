@@ -33,6 +33,9 @@ _ITS_OWN = {
     ("APPLY", "deployments", ""),
     ("PATCH", "deployments", "scale"),
     ("PATCH", "pods", ""),
+    ("POST", "services", ""),
+    ("PATCH", "services", ""),
+    ("APPLY", "services", ""),
 }
 _ITS_KINDS = {
     *("agentdeployments", "deployments", "replicasets", "pods", "configmaps"),

@@ -6,19 +6,24 @@ import random
 import statistics
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from functools import partial
 from math import inf
 
 from benchmarks.scale.cpu_limit import limited
+from benchmarks.scale.fleet import FAST_INTERVAL_SECONDS
 from benchmarks.scale.gauges import read
 from benchmarks.scale.shards import measure_shards
-from benchmarks.scale.stage import REACTING, Stage
+from benchmarks.scale.stage import Stage
 from benchmarks.scale.window import Row, Window
 
 READY_SECONDS = 900.0
 QUIET_SECONDS = 45.0
 """After three intervals without a write, the creation phase counts as over."""
+LEAST_SETTLE_SECONDS = 90.0
+"""The operator treats a service as unused only after it has not changed for a minute."""
 MOST_SETTLE_SECONDS = 300.0
 RULES_SECONDS = 90.0
 """The operator detects recording rules within a minute of their first evaluation."""
@@ -30,41 +35,52 @@ PROGRESS_SECONDS = 30.0
 Log = Callable[[str], None]
 
 
-def measure(
-    stages: Sequence[Stage],
-    rest_seconds: float,
-    progress: Log,
-    cpu_cores: float | None = None,
-    *,
-    rules: bool = False,
-    shards: bool = False,
-) -> Generator[Row, None, None]:
+@dataclass(frozen=True, slots=True)
+class Schedule:
+    """What a measurement consists of."""
+
+    sizes: Sequence[int]
+    """The fleet grows to each of these numbers of objects in turn, and rests."""
+    rest_seconds: float
+    cpu_cores: float | None
+    """The CPU limit of each operator, from the first rest on."""
+    reacts: bool
+    """Whether the load of some busy objects is then raised."""
+    rules: bool
+    """Whether the first stage then rests again with recording rules."""
+    shards: bool
+    """Whether it then continues with two shards."""
+
+
+def measure(stages: Sequence[Stage], schedule: Schedule, progress: Log) -> Generator[Row, None, None]:
     """Measure the phases one after the other. A phase that does not finish in time still yields its row.
 
     Args:
-        stages: The components of each operator. All rest at the same time, so the machine's speed affects them alike.
-        rest_seconds: The duration of the idle phase.
+        stages: The components of each operator. All grow and rest at the same time, so their data has the same age and
+            the machine's speed affects them alike.
+        schedule: The phases.
         progress: Receives progress messages, and findings that do not fit into a row.
-        cpu_cores: The CPU limit of each operator, from the idle phase on.
-        rules: Whether the first stage rests again with recording rules.
-        shards: Whether it then continues with two shards.
     """
-    with ExitStack() as running:
+    # After an interruption, the stages stop first. That ends the threads.
+    with ThreadPoolExecutor(len(stages)) as threads, ExitStack() as running:
         for stage in stages:
             progress(f"starting the control plane, Prometheus and the operator of {stage.baseline or 'the work tree'}")
-            yield _create(running.enter_context(stage), progress)
-            _settle(stage, progress)
-        if cpu_cores:
-            for stage in stages:
-                running.enter_context(limited(stage.operator.process, cpu_cores))
-        yield from _rest(stages, rest_seconds, progress)
-        yield from (_react(stage, progress) for stage in stages if stage.unused is None)
-        if rules:
+            running.enter_context(stage)
+        for size in schedule.sizes:
+            yield from threads.map(partial(_create, objects=size, progress=progress), stages)
+            list(threads.map(partial(_settle, progress=progress), stages))
+            if schedule.cpu_cores and size == schedule.sizes[0]:
+                for stage in stages:
+                    running.enter_context(limited(stage.operator.process, schedule.cpu_cores))
+            yield from _rest(stages, schedule.rest_seconds, progress)
+        if schedule.reacts:
+            yield from (_react(stage, progress) for stage in stages)
+        if schedule.rules:
             stages[0].load_rules()
             _wait(stages[0], lambda: False, RULES_SECONDS)
-            yield from (replace(row, phase="rules") for row in _rest(stages[:1], rest_seconds, progress))
-        if shards:
-            yield from measure_shards(stages[0], rest_seconds)
+            yield from (replace(row, phase="rules") for row in _rest(stages[:1], schedule.rest_seconds, progress))
+        if schedule.shards:
+            yield from measure_shards(stages[0], schedule.rest_seconds)
 
 
 def _wait(stage: Stage, condition: Callable[[], bool], seconds: float) -> bool:
@@ -78,10 +94,10 @@ def _wait(stage: Stage, condition: Callable[[], bool], seconds: float) -> bool:
     return True
 
 
-def _create(stage: Stage, progress: Log) -> Row:
+def _create(stage: Stage, objects: int, progress: Log) -> Row:
     with Window(stage) as window:
         began = time.monotonic()
-        stage.post()
+        stage.post(objects)
         progress(f"all created in {time.monotonic() - began:.0f} s")
         while not _wait(stage, lambda: not stage.not_ready, PROGRESS_SECONDS):
             progress(f"{stage.not_ready} not Ready after {time.monotonic() - began:.0f} s")
@@ -96,7 +112,7 @@ def _settle(stage: Stage, progress: Log) -> None:
     """Wait until the writes that follow the creation have stopped."""
     began = written_at = time.monotonic()
     first = last = read(stage, stage.operator).writes
-    while time.monotonic() - written_at < QUIET_SECONDS:
+    while time.monotonic() < max(written_at + QUIET_SECONDS, began + LEAST_SETTLE_SECONDS):
         if time.monotonic() - began > MOST_SETTLE_SECONDS:
             progress(f"writes did not stop within {MOST_SETTLE_SECONDS:g} s: {dict(last - first)}")
             return
@@ -117,7 +133,7 @@ def _rest(stages: Sequence[Stage], rest_seconds: float, progress: Log) -> Iterat
 
 def _react(stage: Stage, progress: Log) -> Row:
     """Raise the load of each object fivefold in turn, at a random offset from scrapes and ticks."""
-    chosen = stage.agents[:REACTING]
+    chosen = [agent for agent in stage.agents if agent.interval_seconds == FAST_INTERVAL_SECONDS]
     raised: dict[str, float] = {}
     with stage.watch_scaled_out() as scaled, Window(stage) as window:
         for agent in chosen:

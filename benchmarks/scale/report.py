@@ -28,20 +28,18 @@ _OF_ANY_SIZE = (
     Target("rest", "writes", 0),
     Target("react", "reaction_median_seconds", 15),
 )
-_BY_SIZE = {
-    1000: (Target("rest", "cpu_cores", 0.085), Target("rest", "rss_mebibytes", 250)),
-    5000: (
-        Target("create", "all_ready_seconds", 360),
-        Target("rest", "cpu_cores", 0.6),
-        Target("rest", "rss_mebibytes", 450),
-    ),
+_OF_MIXED_FLEETS = {
+    5000: (Target("rest", "cpu_cores", 0.5), Target("rest", "rss_mebibytes", 600)),
+    10_000: (Target("rest", "cpu_cores", 1.0),),
 }
+"""By the number of objects."""
 
 
-def show(rows: Sequence[Row], console: Console) -> None:
+def show(rows: Sequence[Row], fleet: str, console: Console) -> None:
     """Print the phases of one run side by side, and then each target with its result."""
-    targets = (*_BY_SIZE.get(rows[0].objects, ()), *_OF_ANY_SIZE)
-    table = Table(title=f"{rows[0].objects} objects", title_justify="left")
+    of_size = _OF_MIXED_FLEETS.get(rows[0].objects, ()) if fleet == "mixed" else ()
+    targets = (*of_size, *_OF_ANY_SIZE)
+    table = Table(title=f"{rows[0].objects} objects, {fleet}", title_justify="left")
     table.add_column("figure")
     for row in rows:
         table.add_column(f"{row.phase}\n{row.baseline}".strip(), justify="right")
@@ -55,8 +53,9 @@ def show(rows: Sequence[Row], console: Console) -> None:
         verdict = "[green]met[/green]" if value <= target.maximum else "[red]missed[/red]"
         console.print(f"{verdict}: {target.phase}: {target.field} is {value:g}, the limit is {target.maximum:g}")
     for other in (row for row in rows if row.baseline and row.phase == "rest"):
-        ratio = by_phase["rest"].cpu_milliseconds_per_decision / other.cpu_milliseconds_per_decision
-        console.print(f"rest: a decision takes {ratio:.2f} times the CPU time of {other.baseline}")
+        for field_name in ("cpu_cores", "prometheus_cores"):
+            ratio = getattr(by_phase["rest"], field_name) / getattr(other, field_name)
+            console.print(f"rest: {field_name} is {ratio:.2f} times that of {other.baseline}")
 
 
 def plain(rows: Sequence[Row]) -> list[dict[str, object]]:

@@ -7,7 +7,8 @@ import time
 from collections.abc import Iterator
 from dataclasses import replace
 
-from benchmarks.scale.stage import INTERVAL_SECONDS, Operator, Stage
+from benchmarks.scale.fleet import INTERVAL_SECONDS
+from benchmarks.scale.stage import Operator, Stage
 from benchmarks.scale.window import Row, Window
 from harness.process import wait_until
 

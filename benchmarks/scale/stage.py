@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import sys
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import dataclass
-from enum import StrEnum
 from math import inf
 from pathlib import Path
 from typing import Any, Self
@@ -17,6 +18,8 @@ import requests
 import yaml
 
 from benchmarks.baseline import source_of
+from benchmarks.scale.fleet import Agent, Use
+from benchmarks.scale.recording import record
 from benchmarks.scale.watch import Watch
 from harness.administrator import checked
 from harness.cluster import ControlPlane
@@ -29,81 +32,13 @@ AGENT_DEPLOYMENTS = "/apis/agentscaler.dev/v1alpha1"
 APPS = "/apis/apps/v1"
 RULES = ROOT / "charts" / "agentscaler" / "files" / "signal-rules.yaml"
 TICK_SECONDS = 5
-INTERVAL_SECONDS = 15
-FAST_INTERVAL_SECONDS = 5
 PORTS = 10
-OBJECTS_A_NAMESPACE = 100
 PODS_A_NODE = 800
 START_SECONDS = 60.0
 POSTERS = 8
 UNANSWERED = {"QueryFailed", "QueryRefused"}
 GO_ENVIRONMENT = {"GOGC": "300"}
 """The Go servers trade memory for CPU time, because they share two cores with the operator."""
-
-# The load of a service, in runs. Including noise, it fits into one pod of 8 workers.
-WORKERS = 8
-LEAST_RUNS, MOST_RUNS = 1.0, 4.0
-FAST_RUNS = 4.0
-REACTING = 12
-"""Objects with the short interval; their load is raised in the last phase."""
-
-
-class Unused(StrEnum):
-    """What becomes of services that have a gate and no load."""
-
-    AWAKE = "awake"
-    ASLEEP = "asleep"
-
-
-@dataclass(frozen=True, slots=True)
-class Agent:
-    """One AgentDeployment of the benchmark."""
-
-    namespace: str
-    name: str
-    runs: float
-    interval_seconds: int
-    unused: Unused | None = None
-
-    @property
-    def key(self) -> str:
-        """The key that the exporter uses."""
-        return f"{self.namespace}/{self.name}"
-
-    @property
-    def manifest(self) -> dict[str, Any]:
-        """Return the manifest."""
-        resources = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "2Gi"}}
-        container = {"name": "agent", "image": "agent:1", "resources": resources}
-        replicas = {"replicas": {"min": 0}} if self.unused is Unused.ASLEEP else {}
-        return {
-            "apiVersion": "agentscaler.dev/v1alpha1",
-            "kind": "AgentDeployment",
-            "metadata": {"name": self.name, "namespace": self.namespace},
-            "spec": {
-                "template": {"spec": {"containers": [container]}},
-                "tuning": {"intervalSeconds": self.interval_seconds, "workers": {"initial": WORKERS}, **replicas},
-                **({"gate": {"port": 8000}} if self.unused else {}),
-            },
-        }
-
-
-def agents(count: int, unused: Unused | None = None) -> list[Agent]:
-    """Return the objects. The first few are for the last phase, and the others have varying loads."""
-    made = []
-    for number in range(count):
-        fast = number < REACTING
-        part = (number * 0.618034) % 1.0  # spread evenly, whatever the count
-        made.append(
-            Agent(
-                namespace=f"agents-{number // OBJECTS_A_NAMESPACE}",
-                name=f"agent-{number}",
-                runs=0.0 if unused else FAST_RUNS if fast else LEAST_RUNS + (MOST_RUNS - LEAST_RUNS) * part,
-                interval_seconds=FAST_INTERVAL_SECONDS if fast else INTERVAL_SECONDS,
-                unused=unused,
-            )
-        )
-    return made
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,29 +54,23 @@ class Stage:
 
     Attributes:
         baseline: The commit whose operator runs. Empty for the work tree.
-        agents: The objects.
+        agents: The objects that have been created.
         cluster: The control plane.
         prometheus: Scrapes the exporter.
         operator: The first operator.
     """
 
-    def __init__(
-        self,
-        objects: int,
-        scrape_seconds: int,
-        *,
-        log: Path | None,
-        unused: Unused | None = None,
-        baseline: str = "",
-    ) -> None:
+    def __init__(self, planned: Sequence[Agent], scrape_seconds: int, *, log: Path | None, baseline: str = "") -> None:
         self.baseline = baseline
-        self.unused = unused
+        self.agents: Sequence[Agent] = ()
+        self._planned = planned
+        self._sleeping = {agent.name for agent in planned if agent.use is Use.ASLEEP}
         self._log = log
         self._scrape_seconds = scrape_seconds
         self._unanswered_at: dict[str, float] = {}
-        self.agents = agents(objects, unused)
         self._stack = ExitStack()
-        self.cluster = ControlPlane(nodes=1 + -(-objects * (2 if unused is Unused.ASLEEP else 1) // PODS_A_NODE))
+        pods = len(planned) + len(self._sleeping)  # A standby starts before the agent's pod ends.
+        self.cluster = ControlPlane(nodes=1 + -(-pods // PODS_A_NODE))
         ports = [free_port() for _ in range(PORTS)]
         self._exporter_url = f"http://127.0.0.1:{ports[0]}"
         self.prometheus = Prometheus(
@@ -159,14 +88,15 @@ class Stage:
         with ExitStack() as stack:
             directory = stack.enter_context(Workspace(None, "scale")).path
             source = source_of(self.baseline, directory / "baseline") if self.baseline else ROOT
+            self._python_path = f"{source}/operator:{source}/clients/python/src"
             stack.enter_context(self.cluster)
             for file in (source / "crds").glob("*.yaml"):
                 self.cluster.install_crd(yaml.safe_load(file.read_text()))
-            for namespace in sorted({agent.namespace for agent in self.agents}):
+            for namespace in sorted({agent.namespace for agent in self._planned}):
                 checked(self.cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}}))
             self._start_exporter(directory, stack)
             stack.enter_context(self.prometheus)
-            self._source, self._directory, self._stack = source, directory, stack
+            self._directory, self._stack = directory, stack
             self.operator = self.start_operator()
             path = f"{AGENT_DEPLOYMENTS}/agentdeployments"
             self._ready = stack.enter_context(Watch(self.cluster, path, self._is_ready))
@@ -176,10 +106,12 @@ class Stage:
     def __exit__(self, *_: object) -> None:
         self._stack.close()
 
-    def post(self) -> None:
-        """Create all objects, as fast as the API server takes them."""
+    def post(self, objects: int) -> None:
+        """Create objects until there are this many, as fast as the API server takes them."""
+        new = self._planned[len(self.agents) : objects]
+        self.agents = self._planned[:objects]
         with ThreadPoolExecutor(POSTERS) as threads:
-            for response in threads.map(self._create, self.agents):
+            for response in threads.map(self._create, new):
                 checked(response)
 
     def set_runs(self, agent: Agent, runs: float) -> float:
@@ -220,10 +152,7 @@ class Stage:
         process = Process(
             [*argv, "--kubeconfig", str(self.cluster.kubeconfig), "--port", str(port)],
             self._log or config.with_suffix(".log"),
-            env={
-                "PYTHONPATH": f"{self._source}/operator:{self._source}/clients/python/src",
-                "AGENTSCALER_HEALTH_ADDRESS": "127.0.0.1",
-            },
+            env={"PYTHONPATH": self._python_path, "AGENTSCALER_HEALTH_ADDRESS": "127.0.0.1"},
         )
         process.start()
         self._stack.callback(process.stop)
@@ -239,18 +168,23 @@ class Stage:
             self._unanswered_at[uid] = inf  # until it recovers
         elif self._unanswered_at.get(uid) == inf:
             self._unanswered_at[uid] = time.time()
-        return ready.get("status") == "True" and (self.unused is not Unused.ASLEEP or ready["reason"] == "Idle")
+        should_sleep = body["metadata"]["name"] in self._sleeping
+        return ready.get("status") == "True" and (not should_sleep or ready["reason"] == "Idle")
 
     def _create(self, agent: Agent) -> requests.Response:
         path = f"{AGENT_DEPLOYMENTS}/namespaces/{agent.namespace}/agentdeployments"
         return self.cluster.request("POST", path, agent.manifest)
 
     def _start_exporter(self, directory: Path, stack: ExitStack) -> None:
+        scrape = directory / "scrape.txt"
+        scrape.write_text(asyncio.run(record(self._python_path, directory)))
         runs = directory / "runs.json"
-        runs.write_text(json.dumps({agent.key: agent.runs for agent in self.agents}))
+        runs.write_text(json.dumps({agent.key: agent.runs for agent in self._planned}))
         ports = [f"--port={port}" for port in self._ports]
         argv = [sys.executable, "-m", "benchmarks.scale.exporter", f"--kubeconfig={self.cluster.kubeconfig}"]
-        exporter = Process([*argv, f"--runs={runs}", *ports], directory / "exporter.log", cwd=ROOT)
+        exporter = Process(
+            [*argv, f"--scrape={scrape}", f"--runs={runs}", *ports], directory / "exporter.log", cwd=ROOT
+        )
         exporter.start()
         stack.callback(exporter.stop)
         self.exporter = exporter

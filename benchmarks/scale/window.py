@@ -41,6 +41,8 @@ class Row:
     """Objects that were Ready=False at some time because a query failed."""
     apiserver_cores: float
     prometheus_cores: float
+    prometheus_mebibytes: float
+    """At the end."""
     other_cores: float
     """etcd, the controller manager, the scheduler, the kubelet and the exporter."""
     machine_cores: float
@@ -111,7 +113,7 @@ class Window:
         counted: Counter[str] = self._reported | self._seen  # the larger of the two
         ticks, decisions = max(1, last.ticks - first.ticks), last.decisions - first.decisions
         expected = sum(self._seconds / agent.interval_seconds for agent in self._stage.agents)
-        cores = {name: round(seconds / self._seconds, 3) for name, seconds in self._cpu.items()}
+        cores = {name: round(seconds / self._seconds, 4) for name, seconds in self._cpu.items()}
         return Row(
             objects=len(self._stage.agents),
             phase=phase,
@@ -130,6 +132,7 @@ class Window:
             unanswered_objects=self._stage.unanswered_since(self._began),
             apiserver_cores=cores["apiserver"],
             prometheus_cores=cores["prometheus"],
+            prometheus_mebibytes=round(rss_bytes(self._stage.prometheus.process) / MEBIBYTE),
             other_cores=cores["other"],
             machine_cores=cores["machine"],
             not_ready_objects=not_ready_objects,
