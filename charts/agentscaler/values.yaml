@@ -210,11 +210,11 @@ agents:
     interval: "15s"
     # Labels that your Prometheus uses to select PodMonitors.
     labels: {}
-  # Recording rules that precompute the costliest signals of each AgentDeployment. The operator detects and
-  # uses them.
+  # Deprecated, because these recording rules do not lower the load on Prometheus. They precompute some
+  # signals of each AgentDeployment, and the operator still detects and uses them.
   recordingRules:
-    # Create the PrometheusRule. Requires the Prometheus Operator's API, monitoring.coreos.com/v1. Enable it
-    # in only one release for each Prometheus.
+    # Deprecated. Create the PrometheusRule. Requires the Prometheus Operator's API, monitoring.coreos.com/v1.
+    # Enable it in only one release for each Prometheus.
     enabled: false
     # Labels that your Prometheus uses to select PrometheusRules.
     labels: {}

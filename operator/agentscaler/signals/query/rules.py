@@ -1,4 +1,4 @@
-"""The optional recording rules, and the query that reads their results.
+"""The deprecated recording rules, and the query that reads their results.
 
 A rule is the operator's own PromQL for the default settings. A recorded row is used only in place of a row with the
 same text, so the rules cannot change the meaning of a signal. Only windows of two minutes or more are recorded: a rule
