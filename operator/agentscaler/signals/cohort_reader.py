@@ -9,9 +9,9 @@ from typing import Final
 
 from agentscaler.signals.delays import LAG_SECONDS, MAX_DELAY_SECONDS
 from agentscaler.signals.endpoint import Call
-from agentscaler.signals.evaluation.cohorts import Counted, parse
+from agentscaler.signals.evaluation.cohorts import Counted, Survey, parse_increase, parse_survey
 from agentscaler.signals.evaluation.rows import Key
-from agentscaler.signals.query import cohorts
+from agentscaler.signals.query import cohorts, moving_pods
 from agentscaler.signals.query.fair_share import fair_share
 from agentscaler.signals.query.plan import Plan
 from agentscaler.signals.query.request import SignalRequest
@@ -22,9 +22,9 @@ FIRST_SECONDS: Final = 15
 MAX_SECONDS: Final = 330
 """After a longer pause, an object starts again with a first window. The longest reconcile interval is 300 s."""
 MAX_WINDOWS: Final = 3
-"""Limit on the different windows of one plan in one pass. Each needs its own query."""
+"""Limit on the different windows of one plan in one pass. Each needs its own queries."""
 TIMEOUT_SHARE: Final = 0.5
-"""Share of the server's timeout that a cohort query may use. The pass waits for it."""
+"""Share of the server's timeout that each of the two cohort queries may use. The pass waits for them."""
 
 
 class CohortReader:
@@ -98,17 +98,37 @@ def _shared_starts(claims: Sequence[tuple[str, int]]) -> dict[int, int]:
 
 def _query(
     query_plan: Plan, requests: Sequence[SignalRequest], start: int, end: int, found: dict[Key, Counted]
-) -> SideQuery[dict[Key, Counted]]:
-    """Build the query for one window. It adds its results to `found`."""
-    assert query_plan.preset.cohorts is not None
-    dialect, objects = query_plan.dialect, {request.key for request in requests}
+) -> SideQuery[Survey]:
+    """Build the queries for one window: the first finds the moving pods, and the second reads their counters.
 
-    def call(text: str) -> Call[dict[Key, Counted]]:
-        return lambda client, timeout_seconds: parse(
+    They add their results to `found`.
+    """
+    assert query_plan.preset.cohorts is not None
+    metrics = query_plan.preset.cohorts
+    dialect = query_plan.dialect
+    objects = {request.key for request in requests}
+
+    def find_moving_pods(text: str) -> Call[Survey]:
+        return lambda client, timeout_seconds: parse_survey(
             client.instant(text, end, timeout_seconds), dialect.server, objects, float(start), float(end)
         )
 
-    subject = ("cohorts", requests[0].preset, tuple(workload for workload, _ in dialect.pods))
-    promql = cohorts.increase(query_plan.preset.cohorts, dialect, end - start)
-    timeout_seconds = dialect.server.timeout_seconds * TIMEOUT_SHARE
-    return SideQuery(subject, promql, dialect, timeout_seconds, call, lambda _, result: found.update(result))
+    def read_counters(survey: Survey) -> Call[Survey] | None:
+        if not survey.movements:
+            return None
+        scope = moving_pods.scope_of(survey.movements, survey.exporting_pods)
+        namespaces = {namespace for namespace, _ in survey.movements}
+        text = cohorts.increase(metrics, dialect, end - start, scope, namespaces)
+        return lambda client, timeout_seconds: parse_increase(
+            client.instant(text, end, timeout_seconds), dialect.server, survey
+        )
+
+    return SideQuery(
+        subject=("cohorts", requests[0].preset, tuple(workload for workload, _ in dialect.pods)),
+        promql=moving_pods.query(metrics, dialect, end - start),
+        dialect=dialect,
+        timeout_seconds=dialect.server.timeout_seconds * TIMEOUT_SHARE,
+        call=find_moving_pods,
+        take=lambda _, survey: found.update(survey.counted),
+        follow_up=read_counters,
+    )

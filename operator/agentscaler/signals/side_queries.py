@@ -40,6 +40,8 @@ class SideQuery(Generic[T]):
     """Receives each result, with the namespaces that it covers."""
     has_overrides: bool = False
     """Whether a tenant has chosen its cost."""
+    follow_up: Callable[[T], Call[T] | None] = lambda _: None
+    """Returns the call that completes a result, if it needs one. A failure of that call is one of this query."""
 
     @property
     def shared(self) -> SharedQuery:
@@ -97,9 +99,13 @@ class SideQueries:
 
     async def _send(self, query: SideQuery[T], part: Owners, *, is_apart: bool = True) -> QueryError | None:
         namespaces = namespaces_of(part)
-        call = query.call(query.dialect.narrowed(query.promql, namespaces))
-        key = (query.subject, part)
-        result = await self._endpoint.ask(key, Owned(namespaces, call) if is_apart else call, query.timeout_seconds)
+
+        async def send(key: Hashable, call: Call[T]) -> T | QueryError:
+            return await self._endpoint.ask(key, Owned(namespaces, call) if is_apart else call, query.timeout_seconds)
+
+        result = await send((query.subject, part), query.call(query.dialect.narrowed(query.promql, namespaces)))
+        if not isinstance(result, QueryError) and (follow_up := query.follow_up(result)):
+            result = await send((query.subject, part, "follow-up"), follow_up)
         if isinstance(result, QueryError):
             _logger.debug("A query failed on Prometheus server %s: %s", self._endpoint.server.name, result)
             return result

@@ -13,8 +13,13 @@ from aiohttp import web
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.open_calls import CallLevel
+from agentscaler.signals.client.capabilities import LONG_BYTES, Capabilities
+from agentscaler.signals.client.errors import Refused
+from agentscaler.signals.client.prometheus import PrometheusClient, QueryResponse
 from agentscaler.signals.cohort_reader import MAX_WINDOWS
 from agentscaler.signals.collector import Collector
+from agentscaler.signals.query import moving_pods
+from agentscaler.signals.query.cohorts import LOG_SPEED
 from harness.prometheus import Prometheus
 from tests.support.signals.fake import UID, Fake, Handler, answering
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
@@ -84,6 +89,30 @@ def add_calls(stage: Stage, pod: str, level: int, count: Count = steady) -> None
         )
 
 
+def add_runs(stage: Stage, pod: str, level: int, count: Count = steady, log_speed: float = 0.0) -> None:
+    """Add a pod that has runs at one level only. With the speed 1, they move no other counter."""
+    labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
+    stage.gauge("up", 1, labels, first=PAST)
+    for name, factor in (("runs", 1.0), ("log_speed", log_speed), ("log_speed_squares", log_speed**2)):
+        stage.series(
+            f"agent_cohort_{name}_total",
+            labels if name.endswith("squares") else labels | {"concurrency": str(level)},
+            lambda offset, factor=factor: None if (runs := count(PAST - offset)) is None else factor * runs,
+            first=PAST,
+        )
+
+
+def add_first_run(stage: Stage, workload: str, metric: str) -> None:
+    """Add a pod whose last scrape of the window shows its first run, in `metric` and in the open calls."""
+    pod = pod_name(workload)
+    add_runs(stage, pod, 1, lambda _: 0)
+    add_calls(stage, pod, 1, lambda ago: 3 if ago <= 5 else None)
+    labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
+    stage.series(metric, labels, lambda offset: float(PAST - offset <= 5), first=PAST)
+
+
+FIRST_RUNS: Final = {"running": "agent_inflight_requests", "ended": "agent_requests_total"}
+LONG_NAME: Final = "long" * 10
 BAD_QUICK: Final[dict[str, dict[str, Any]]] = {
     "quick-nan": {"log_speed": nan},
     "quick-falling": {"runs": -1},
@@ -124,6 +153,19 @@ def url() -> Iterator[str]:
     add_pod(stage, pod_name("copied"), replica="b")
     add_pod(stage, pod_name("invalid", number=1), lambda ago: nan if ago < 10 else 0)
     add_pod(stage, pod_name("idle"), lambda _: 7)
+    add_runs(stage, pod_name("failing"), 4)
+    add_runs(stage, pod_name("failing-high"), 64)
+    add_runs(stage, pod_name("wide"), 8, log_speed=1)
+    add_runs(stage, pod_name("wide", number=1), 10, log_speed=2)
+    add_runs(stage, pod_name("wide", number=2), 128, SPOILED["reset"])
+    add_runs(stage, pod_name("after-gap"), 4, lambda ago: 1 if ago >= 200 else 8 if ago <= 10 else None)
+    add_runs(stage, pod_name("unknown-level"), 7)
+    add_runs(stage, pod_name("never-valid"), 4, lambda _: nan)
+    for workload, metric in FIRST_RUNS.items():
+        add_first_run(stage, workload, metric)
+    for number in range(27):
+        add_runs(stage, pod_name(LONG_NAME, number=number), 4)
+    add_pod(stage, "odd-\ufffd", agent_deployment="odd")
     add_pod(stage, "set-0", lambda ago: steady(ago) if ago > 15 else None)
     add_pod(stage, "set-0", lambda ago: 100 * (15 - ago) if ago <= 15 else None, instance="another address")
     add_pod(stage, "set-1")
@@ -145,6 +187,21 @@ async def signals(url: str) -> AsyncIterator[Collector]:
     made = collector(url)
     yield made
     await made.close()
+
+
+@pytest.fixture
+def sent(monkeypatch: pytest.MonkeyPatch) -> list[str]:
+    """The queries for the increase of the counters."""
+    texts: list[str] = []
+    instant = PrometheusClient.instant
+
+    def noting(client: PrometheusClient, promql: str, *arguments: float) -> QueryResponse:
+        if LOG_SPEED in promql:
+            texts.append(promql)
+        return instant(client, promql, *arguments)
+
+    monkeypatch.setattr(PrometheusClient, "instant", noting)
+    return texts
 
 
 async def observe(signals: Collector, workload: str, now: float = NOW, **fields: Any) -> Observation:
@@ -204,6 +261,68 @@ async def test_no_runs_differs_from_unknown(
     assert (seen.cohort, seen.counts_cohorts) == (cohort, counts)
 
 
+@pytest.mark.parametrize("max_listed_pods", [0, 1, moving_pods.MAX_LISTED_PODS])
+async def test_every_increase_is_found_with_and_without_lists_of_pods(
+    signals: Collector, monkeypatch: pytest.MonkeyPatch, max_listed_pods: int
+) -> None:
+    monkeypatch.setattr(moving_pods, "MAX_LISTED_PODS", max_listed_pods)
+    expected = {
+        "failing": Cohort(START, END, (Level(4, 15.0, 0.0),)),
+        "failing-high": Cohort(START, END, (Level(64, 15.0, 0.0),)),
+        "wide": Cohort(START, END, (Level(8, 15.0, 15.0), Level(10, 15.0, 30.0)), 75.0),
+        "after-gap": Cohort(START, END, (Level(4, 7.0, 0.0),)),
+        "unknown-level": None,
+        "never-valid": None,
+        "odd": ONE_POD,
+    }
+    assert {workload: (await observe(signals, workload)).cohort for workload in expected} == expected
+
+
+@pytest.mark.parametrize("workload", FIRST_RUNS)
+async def test_open_calls_of_a_first_run_are_found_before_any_cohort(signals: Collector, workload: str) -> None:
+    seen = await observe(signals, workload)
+    assert (seen.cohort, seen.calls) == (Cohort(START, END), (CallLevel(1, 3.0, 3.0),))
+
+
+async def test_only_counters_that_have_moved_are_read(signals: Collector, sent: list[str]) -> None:
+    await observe(signals, "idle")
+    assert not sent
+    requests = [request(workload) for workload in ("idle", "failing")]
+    await signals.collect(requests, NOW + 1, None, {each.uid for each in requests})
+    (text,) = sent
+    assert pod_name("failing") in text
+    assert not any(each in text for each in (pod_name("idle"), pod_name("two"), "agent_cohort_quick", "concurrency!~"))
+
+
+async def test_pods_are_not_listed_if_the_server_would_reject_the_length(
+    signals: Collector, sent: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limited = Capabilities(native_histograms=False, quoted_names=False, long_queries=False)
+    monkeypatch.setattr("agentscaler.signals.client.capabilities.detect", lambda *_: limited)
+    assert (await observe(signals, LONG_NAME)).cohort == Cohort(START, END, (Level(4, 27 * 15.0, 0.0),))
+    (text,) = sent
+    assert len(text) <= LONG_BYTES
+    assert LONG_NAME not in text
+
+
+@pytest.mark.parametrize("is_refused", [True, False])
+async def test_cohort_is_unknown_and_not_empty_if_its_counters_cannot_be_read(
+    signals: Collector, monkeypatch: pytest.MonkeyPatch, is_refused: bool
+) -> None:
+    instant = PrometheusClient.instant
+
+    def failing(client: PrometheusClient, promql: str, *arguments: float) -> QueryResponse:
+        if LOG_SPEED not in promql:
+            return instant(client, promql, *arguments)
+        if is_refused:
+            raise Refused("too many samples", 422)
+        return QueryResponse([{"metric": "malformed"}])
+
+    monkeypatch.setattr(PrometheusClient, "instant", failing)
+    seen = await observe(signals, "two")
+    assert (seen.cohort, seen.counts_cohorts) == (None, None)
+
+
 async def test_windows_count_every_run_once_despite_jitter_and_duplicate_scrapes(signals: Collector) -> None:
     cohorts: list[Cohort] = []
     for ago in (120, 104.9, 90.1, 87.7, 59.99, 46.5, 30.01, 13.2, 0):
@@ -230,7 +349,7 @@ async def test_many_different_windows_share_queries_without_overlap(signals: Col
     await signals.collect(requests, NOW)
     usual, before = signals.queries - before, signals.queries
     seen = await signals.collect(requests, NOW, None, ends)
-    assert 1 < signals.queries - before - usual <= MAX_WINDOWS
+    assert 1 < signals.queries - before - usual <= 2 * MAX_WINDOWS
     for uid, end in ends.items():
         cohort = seen[uid].cohort
         assert cohort is not None

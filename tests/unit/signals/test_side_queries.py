@@ -18,7 +18,7 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.collector import Collector, Late
 from agentscaler.signals.intervals import MAX_MEASUREMENTS, REFRESH_SECONDS
 from agentscaler.signals.quarantine import PIECES, REMEMBERED_SECONDS
-from agentscaler.signals.query.cohorts import EXPORTING
+from agentscaler.signals.query.moving_pods import EXPORTING
 from agentscaler.signals.query.request import SignalRequest
 
 NAMES = [f"team-{number:02}" for number in range(40)]

@@ -1,9 +1,9 @@
-"""Turns the response to the cohort query into the cohort of each object."""
+"""Turns the responses to the two cohort queries into the cohort of each object."""
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from math import isfinite, log
 from typing import Final, NamedTuple
 
@@ -15,8 +15,6 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.evaluation.rows import MALFORMED, Key
 from agentscaler.signals.query.cohorts import (
     CALL_SECONDS,
-    EXPORTING,
-    LEVEL,
     LOG_SPEED,
     QUICK_LOG_SPEED,
     QUICK_RUNS,
@@ -25,6 +23,7 @@ from agentscaler.signals.query.cohorts import (
     RUNS,
     SQUARES,
 )
+from agentscaler.signals.query.moving_pods import EXPORTING, LEVEL, Movement, Pod
 from agentscaler.signals.query.promql import OBJECT, SIGNAL
 
 _ROUNDING: Final = 0.01
@@ -46,25 +45,58 @@ class Counted:
     calls: tuple[CallLevel, ...] = ()
 
 
-def parse(
-    response: QueryResponse, server: Server, objects: Collection[Key], start: float, end: float
-) -> dict[Key, Counted]:
+@dataclass(frozen=True, slots=True)
+class Survey:
+    """The response to the query for moving pods."""
+
+    counted: Mapping[Key, Counted] = field(default_factory=dict)
+    """The result of each object, if none of its counters has grown."""
+    movements: Mapping[Pod, Movement] = field(default_factory=dict)
+    exporting_pods: float = 0.0
+    """Of all objects in the queried namespaces."""
+
+
+def parse_survey(response: QueryResponse, server: Server, objects: Collection[Key], start: float, end: float) -> Survey:
     """Return what is known about some objects. That is nothing if the response is incomplete or malformed."""
     if response.partial:
-        return {}
+        return Survey()
+    exporting: dict[Key, float] = {}
+    movements: dict[Pod, Movement] = {}
+    try:
+        for row in response.result:
+            labels = row["metric"]
+            namespace = labels.get(server.namespace_label)
+            key = (namespace, labels.get(OBJECT))
+            if labels[SIGNAL] == EXPORTING:
+                exporting[key] = float(row["value"][1])
+            elif key in objects:
+                pod = (namespace, str(labels.get(server.pod_label, "")))
+                movements[pod] = movements.get(pod, Movement.ANY) | int(row["value"][1])
+    except MALFORMED:
+        return Survey()
+    without_runs = Counted(Cohort(start, end), counts_cohorts=True)
+    without_counters = Counted(None, counts_cohorts=False)
+    counted = {key: without_runs if pods else without_counters for key, pods in exporting.items() if key in objects}
+    return Survey(counted, movements, sum(exporting.values()))
+
+
+def parse_increase(response: QueryResponse, server: Server, survey: Survey) -> Survey:
+    """Add the increase of the counters to a survey. Nothing is known if the response is incomplete or malformed."""
+    if response.partial:
+        return Survey()
     found: dict[Key, dict[tuple[str, str], float]] = {}
     try:
         for row in response.result:
             labels = row["metric"]
-            if (key := (labels.get(server.namespace_label), labels.get(OBJECT))) in objects:
+            if (key := (labels.get(server.namespace_label), labels.get(OBJECT))) in survey.counted:
                 found.setdefault(key, {})[labels[SIGNAL], labels.get(LEVEL, "")] = float(row["value"][1])
     except MALFORMED:
-        return {}
-    return {
-        key: Counted(_cohort(rows, start, end) if pods else None, bool(pods), _calls(rows))
-        for key, rows in found.items()
-        if (pods := rows.get((EXPORTING, ""))) is not None
-    }
+        return Survey()
+    counted = dict(survey.counted)
+    for key, rows in found.items():
+        if (empty := counted[key].cohort) is not None:
+            counted[key] = Counted(_cohort(rows, empty.start, empty.end), counts_cohorts=True, calls=_calls(rows))
+    return replace(survey, counted=counted)
 
 
 def _calls(rows: _Rows) -> tuple[CallLevel, ...]:
