@@ -61,6 +61,8 @@ class _Gaps:
                 response = self._stage.get(self._operator, f"/records?namespace={namespace}&name={name}")
                 records, now = response.json().get("records"), time.monotonic()
                 longest = max(longest, now - self._seen_at[namespace])
-                if records and records[-1]["now"] != self._decided_at.get(namespace):
-                    self._decided_at[namespace], self._seen_at[namespace] = records[-1]["now"], now
+                decided_at = records[-1].get("repeated_at", records[-1]["now"]) if records else None
+                if decided_at is not None and decided_at != self._decided_at.get(namespace):
+                    self._decided_at[namespace] = decided_at
+                    self._seen_at[namespace] = now
         return longest
