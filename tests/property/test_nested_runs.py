@@ -100,7 +100,7 @@ def test_a_deadlock_ends_if_the_connections_are_unknown():
 def test_at_the_bound_the_child_is_rejected_and_not_a_new_parent(extra_runs, accepted, most):
     async def scenario() -> None:
         pod = Pod(1, extra_runs=extra_runs)
-        pod.nested.accepted = lambda: accepted
+        pod.nested.accepted_concurrency = lambda: accepted
         parent = asyncio.create_task(pod.serve(chain(7)))
         await asyncio.sleep(100)
         assert (await pod.serve(thinks(1)), await parent) == (True, False)

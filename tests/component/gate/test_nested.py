@@ -127,7 +127,7 @@ async def test_an_extra_run_that_the_agent_refuses_is_not_sent_again(tmp_path, m
 
 
 async def test_the_timeout_of_an_extra_run_includes_its_wait_for_the_run_ahead(tmp_path, monkeypatch) -> None:
-    limiters, skipped_seconds, timeouts, in_time = [], 0.0, [], InboundProxy._in_time
+    limiters, skipped_seconds, timeouts, transfer = [], 0.0, [], InboundProxy._transfer_with_timeout
 
     def nested_runs(runtime, _) -> NestedRuns:
         limiters.append(runtime.limiter)
@@ -139,7 +139,9 @@ async def test_the_timeout_of_an_extra_run_includes_its_wait_for_the_run_ahead(t
 
     monkeypatch.setattr("agentscaler.gate.serve.NestedRuns", nested_runs)
     monkeypatch.setattr("agentscaler.gate.inbound.nested.TICK_SECONDS", 0.02)
-    monkeypatch.setattr(InboundProxy, "_in_time", lambda *args: timeouts.append(args[-1]) or in_time(*args))
+    monkeypatch.setattr(
+        InboundProxy, "_transfer_with_timeout", lambda *args: timeouts.append(args[-1]) or transfer(*args)
+    )
     agent, port = Server(), free_port()
     listen, admin = Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
     await agent.start(port)

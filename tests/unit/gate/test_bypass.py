@@ -77,8 +77,8 @@ def test_the_table_of_this_kernel_is_read() -> None:
 
 async def test_short_direct_request_is_reported_at_the_next_scrape(monkeypatch: pytest.MonkeyPatch) -> None:
     looks = chain([set(), {("a", "b")}, {("a", "b")}], repeat(set()))
-    monkeypatch.setattr(bypass, "_now", lambda _: next(looks))
-    monkeypatch.setattr(bypass, "LOOKS_APART_SECONDS", 0.001)
+    monkeypatch.setattr(bypass, "_foreign_connections", lambda _: next(looks))
+    monkeypatch.setattr(bypass, "SAMPLE_SECONDS", 0.001)
     registry = CollectorRegistry()
     reported: list[float | None] = []
     async with bypass.watched(URL("http://127.0.0.1:8000"), registry):
@@ -125,7 +125,7 @@ def test_only_linkerds_connections_to_its_own_agent_count(monkeypatch: pytest.Mo
 
 
 async def test_request_through_linkerd_is_reported_from_this_kernel(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bypass, "LOOKS_APART_SECONDS", 0.02)
+    monkeypatch.setattr(bypass, "SAMPLE_SECONDS", 0.02)
     registry = CollectorRegistry()
     with (
         socket.create_server(("127.0.0.1", 0)) as proxy,

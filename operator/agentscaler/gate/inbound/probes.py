@@ -1,7 +1,13 @@
 """Counts the readiness probes that the agent answers slowly.
 
+Question: for what share of the time is the agent too busy to begin a new request?
+
 A probe arrives at a random moment and needs almost no work. It is slow if it finds the agent's event loop or all of its
-threads busy, so the slow share estimates their utilization.
+threads busy. The share of slow probes therefore estimates their utilization.
+
+Invariant: the gate counts no probe before one has succeeded, because it needs a fast probe for comparison.
+
+Example: the fastest recent probe took 10 ms. A probe is then slow if it takes more than 2 * 10 + 50 = 70 ms.
 """
 
 from __future__ import annotations
@@ -14,25 +20,34 @@ from typing import Final
 
 from prometheus_client import CollectorRegistry, Counter
 
-SLOW_FACTOR, SLOW_MARGIN_SECONDS = 2.0, 0.05
-"""A probe is slow if it takes longer than this multiple of the fastest recent one, plus the margin."""
+SLOW_FACTOR: Final = 2.0
+"""A slow probe takes more than this multiple of the fastest recent one. It allows for a check whose duration varies."""
+SLOW_MARGIN_SECONDS: Final = 0.05
+"""The time that a slow probe takes in addition to that multiple. Without it, jitter would make a fast probe slow."""
 RECENT_PROBES: Final = 200
-"""Enough that a pod that is busy 98% of the time still has a fast one among them."""
+"""The number of successful probes to compare with. A pod that is busy 98% of the time still has a fast one in them."""
 _MIN_TIMEOUT_SECONDS: Final = 0.9
+"""A probe without a response has timed out if it lasted this long. The kubelet's shortest timeout is 1 second."""
 
 
 class Probes:
-    """The probes of one agent. `counts` returns False while it is away or drains. `clock` is monotonic."""
+    """Measures the readiness probes of one agent.
+
+    Args:
+        registry: The registry of the gate's metrics.
+        is_serving: Returns False while the agent is unavailable or the pod drains. Probes then say nothing about load.
+        clock: A monotonic clock, in seconds.
+    """
 
     def __init__(
-        self, registry: CollectorRegistry, counts: Callable[[], bool], clock: Callable[[], float] = time.monotonic
+        self, registry: CollectorRegistry, is_serving: Callable[[], bool], clock: Callable[[], float] = time.monotonic
     ) -> None:
-        self._counts = counts
+        self._is_serving = is_serving
         self._clock = clock
-        self._successes: deque[float] = deque(maxlen=RECENT_PROBES)
-        """Their durations. A failure can be fast because it skips the checks."""
-        self._all = Counter("agent_probes", "Readiness probes that the agent received.", registry=registry)
-        self._slow = Counter(
+        self._success_seconds: deque[float] = deque(maxlen=RECENT_PROBES)
+        """The durations of recent successful probes. A failed probe can be fast because it skips the checks."""
+        self._probes_total = Counter("agent_probes", "Readiness probes that the agent received.", registry=registry)
+        self._slow_probes_total = Counter(
             "agent_slow_probes", "Readiness probes that timed out or were much slower than usual.", registry=registry
         )
 
@@ -47,11 +62,12 @@ class Probes:
 
     def _record(self, status: int | None, seconds: float) -> None:
         if status in range(200, 400):
-            self._successes.append(seconds)
-        if not self._successes or not self._counts():
+            self._success_seconds.append(seconds)
+        if not self._success_seconds or not self._is_serving():
             return
-        self._all.inc()
-        # The kubelet waits for at least 1 s. A quicker end without a response is no timeout, but a closed port.
+        self._probes_total.inc()
+        # A probe that ends sooner without a response has met a closed port.
         timed_out = status is None and seconds >= _MIN_TIMEOUT_SECONDS
-        if timed_out or seconds > SLOW_FACTOR * min(self._successes) + SLOW_MARGIN_SECONDS:
-            self._slow.inc()
+        slow_above_seconds = SLOW_FACTOR * min(self._success_seconds) + SLOW_MARGIN_SECONDS
+        if timed_out or seconds > slow_above_seconds:
+            self._slow_probes_total.inc()

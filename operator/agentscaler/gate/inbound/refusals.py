@@ -1,10 +1,25 @@
 """Finds the concurrency above which the agent refuses runs. No I/O.
 
-A quota, a rate limit and an outage also cause refusals, and more pods do not help against them. With these causes, the
-agent refuses a run at some load, and serves another at the same or a higher load. With a limit, it does not.
+Question: does the agent have a limit of its own on concurrent runs, and what is it?
 
-The *load* counts only runs that the agent serves, because a burst or a retrying client adds many that it is about to
-refuse. Events therefore wait until it is known what became of their run.
+A *refusal* is a prompt response of 429 or 503. A quota, a rate limit and an outage also cause refusals, and more pods
+do not help against them. With those causes, the agent refuses a run at some load, and serves another at the same or a
+higher load. With a concurrency limit, it does not.
+
+The *load* is the number of runs that the agent is serving. It leaves out the runs that the agent is about to refuse,
+because a burst or a retrying client adds many of those. The gate therefore evaluates the start of a run only when it
+knows whether the run was refused, which takes at most `REFUSAL_SECONDS`.
+
+The first refusal suggests a limit: the load at that moment. Later refusals at that load earn the limit *credit*. A run
+that is served above it, or refused below it, is a *counterexample* and costs credit.
+
+Invariant: the gate reports a limit only after it has earned enough credit, and chance cannot explain why the refusals
+fall on a full pod. A limit whose credit falls below zero is dropped.
+
+Example: an agent serves 10 runs and refuses the 11th. Each time that a run ends, it serves one new run and refuses the
+next. A limit of 10 needs 3.58 credits, which the fourth refusal provides. After the fifth, the agent has served 14 runs
+below the limit. The chance that 5 random refusals among 19 runs hit exactly those that met a full pod is 1 in 11,628.
+That is less than 1 in 10,000, so the gate reports 10.
 """
 
 from __future__ import annotations
@@ -14,24 +29,41 @@ import time
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Final, NamedTuple
+
+
+class _TimeScale(NamedTuple):
+    """The assumptions of one search for a limit."""
+
+    brief_seconds: float
+    """A shorter request is *brief*, and does not count as load."""
+    race_seconds: float
+    """The time by which the gate and the agent may disagree about the start or the end of a run."""
+
 
 REFUSAL_SECONDS: Final = 2.0
-"""A later response is no refusal, because the run has occupied the agent."""
+"""The longest time that a refusal takes. A later 429 or 503 is no refusal, because the run has occupied the agent."""
 FORGET_SECONDS: Final = 600.0
-"""How long a limit is reported after its last refusal."""
-_SCALES: Final = ((0.02, 0.01), (0.15, 0.02), (REFUSAL_SECONDS, 0.2))
-"""Brief calls may or may not count toward the agent's limit, so there is one search for each meaning of *brief*. The
-second number is the time by which the gate and the agent may disagree about the start or the end of a run."""
+"""How long a limit is reported after its last refusal. It bridges a pause in the overload, but a stale limit ends."""
+_TIME_SCALES: Final = (
+    _TimeScale(brief_seconds=0.02, race_seconds=0.01),
+    _TimeScale(brief_seconds=0.15, race_seconds=0.02),
+    _TimeScale(brief_seconds=REFUSAL_SECONDS, race_seconds=0.2),
+)
+"""Brief requests may or may not count toward the agent's limit, so there is one search for each meaning of *brief*."""
 _MIN_CREDIT: Final = 3.5
+"""The credit that every limit needs, which takes four refusals. More would be safer, but each refusal fails a run."""
 _SMALL_LIMIT_CREDIT: Final = 8.0
-"""A limit of 1 needs this much more. A rate limit resembles it, because it too refuses just after a run has started."""
-_PENALTY: Final = 3.0
-"""A limit gains one credit for each epoch with a refusal at it, and loses this many for each exception."""
+"""The additional credit that a limit of 1 needs. For other limits, it is divided by the square of the limit.
+
+A rate limit resembles a small concurrency limit, because it too refuses a run just after another one has started.
+"""
+_COUNTEREXAMPLE_PENALTY: Final = 3.0
+"""The credit that one counterexample costs. A limit therefore survives rare races, but not regular exceptions."""
 _MIN_SURPRISE: Final = math.log(1e4)
-"""Refusals that ignore the load must have less than this chance of falling only on a full pod."""
-_DOUBT_SECONDS: Final = 3600.0
-"""The time constant with which disproved limits are forgotten."""
+"""Random refusals must have a chance of less than 1 in 10,000 to favor a full pod as much as the observed ones."""
+_DISPROOF_DECAY_SECONDS: Final = 3600.0
+"""The time constant with which a search forgets its disproved limits, so that an outage does not count for ever."""
 
 
 @dataclass(slots=True)
@@ -40,139 +72,178 @@ class Ticket:
 
     started_at: float
     seconds: float = math.inf
+    """The duration of the run. It is infinite until the run ends."""
     refused: bool = False
 
 
 @dataclass(slots=True)
-class _Limit:
-    """A supposed limit, and the runs since the refusal that suggested it."""
+class _SupposedLimit:
+    """A limit under test, with the evidence since the refusal that suggested it."""
 
     runs: int
+    """The load at which the pod is supposed to be full."""
     credit: float = 0.0
     refused_at: float = -math.inf
-    refused: int = 0
-    refused_below: int = 0
-    served_beside: int = 0
-    """Brief calls that were served although the pod was full."""
-    served_below: int = 0
+    """The time of the last refusal at this load."""
+    refused_when_full: int = 0
+    refused_below_limit: int = 0
+    served_when_full: int = 0
+    """Counts only brief requests. A longer run that a full pod serves is a counterexample."""
+    served_below_limit: int = 0
     confirmed: bool = False
+    """Whether the evidence has been sufficient at some time. It stays true until the limit is dropped."""
 
     @property
     def surprise(self) -> float:
-        """Minus the logarithm of the chance that random refusals favor a full pod this much, as in Fisher's test."""
-        if self.refused * self.served_below <= self.refused_below * self.served_beside:
+        """Minus the logarithm of the chance that random refusals give these four counts, as in Fisher's exact test."""
+        refusals_favor_full_pod = (
+            self.refused_when_full * self.served_below_limit > self.refused_below_limit * self.served_when_full
+        )
+        if not refusals_favor_full_pod:
             return 0.0
-        ways = _log_orders(self.refused + self.refused_below, self.served_beside + self.served_below)
-        return ways - _log_orders(self.refused, self.served_beside) - _log_orders(self.refused_below, self.served_below)
+        refused = self.refused_when_full + self.refused_below_limit
+        served = self.served_when_full + self.served_below_limit
+        return (
+            _log_arrangements(refused, served)
+            - _log_arrangements(self.refused_when_full, self.served_when_full)
+            - _log_arrangements(self.refused_below_limit, self.served_below_limit)
+        )
 
 
-def _log_orders(refused: int, served: int) -> float:
+def _log_arrangements(refused: int, served: int) -> float:
+    """Return the logarithm of the number of ways to choose the refused runs among all runs."""
     return math.lgamma(refused + served + 1) - math.lgamma(refused + 1) - math.lgamma(served + 1)
 
 
 @dataclass(slots=True)
 class _Search:
-    """Tests one limit at a time, on the runs that last at least `brief_seconds`. Events must arrive in order.
+    """Tests one limit at a time, on one `_TimeScale`. It must get the starts and ends of runs in order of time.
 
-    An *epoch* ends when such a run ends. Within an epoch, repeated refusals at one load are no new evidence.
+    An *epoch* is the time between the ends of two served runs. Within an epoch, only the first refusal at each load
+    changes the credit, because a client that retries adds no new evidence.
     """
 
     brief_seconds: float
     race_seconds: float
-    limit: _Limit | None = None
+    limit: _SupposedLimit | None = None
     _load: int = 0
-    _starts: deque[float] = field(default_factory=deque)
-    """The starts that are still within `race_seconds`."""
-    _ends: deque[float] = field(default_factory=deque)
-    """The ends that can still explain a refusal."""
-    _refused_loads: set[int] = field(default_factory=set)
-    """The loads with a refusal in this epoch."""
-    _doubts: float = 0.0
-    _doubted_at: float = -math.inf
+    _unjudged_starts: deque[float] = field(default_factory=deque)
+    """The start times of served runs that are younger than `race_seconds`."""
+    _recent_ends: deque[float] = field(default_factory=deque)
+    """The end times of served runs that can still explain a refusal."""
+    _loads_refused_in_epoch: set[int] = field(default_factory=set)
+    _disproofs: float = 0.0
+    """The decayed number of disproved limits, as of `_disproved_at`."""
+    _disproved_at: float = -math.inf
 
     def advance(self, now: float) -> None:
-        """Judge the runs that have been served for longer than a race can explain."""
-        while self._starts and self._starts[0] + self.race_seconds <= now:
-            self._starts.popleft()
+        """Compare each new run with the limit, once it has been served for longer than a race can explain."""
+        while self._unjudged_starts and self._unjudged_starts[0] + self.race_seconds <= now:
+            self._unjudged_starts.popleft()
             if (limit := self.limit) is not None:
-                if self._load - len(self._starts) <= limit.runs:
-                    limit.served_below += 1
+                load_without_newer_runs = self._load - len(self._unjudged_starts)
+                if load_without_newer_runs <= limit.runs:
+                    limit.served_below_limit += 1
                 else:
-                    self._object(limit, now)
-        while self._ends and self._ends[0] < now - REFUSAL_SECONDS - self.race_seconds:
-            self._ends.popleft()
+                    self._count_counterexample(limit, now)
+        while self._recent_ends and self._recent_ends[0] < now - REFUSAL_SECONDS - self.race_seconds:
+            self._recent_ends.popleft()
 
     def started(self, run: Ticket) -> None:
+        """Record the start of a run, of which it is already known whether it was refused or brief."""
         if run.refused:
             return
         if run.seconds >= self.brief_seconds:
             self._load += 1
-            self._starts.append(run.started_at)
-        elif self.limit is not None and self._load >= self.limit.runs:
-            self.limit.served_beside += 1
+            self._unjudged_starts.append(run.started_at)
         elif self.limit is not None:
-            self.limit.served_below += 1
+            if self._load >= self.limit.runs:
+                self.limit.served_when_full += 1
+            else:
+                self.limit.served_below_limit += 1
 
     def ended(self, run: Ticket, now: float) -> None:
+        """Record the end of a run."""
         if run.refused:
-            self._refused(run, now)
+            self._judge_refusal(run, now)
         elif run.seconds >= self.brief_seconds:
             self._load -= 1
-            self._ends.append(now)
-            self._refused_loads.clear()
+            self._recent_ends.append(now)
+            self._loads_refused_in_epoch.clear()
 
-    def _refused(self, run: Ticket, now: float) -> None:
-        load, limit = self._load, self.limit
+    def _judge_refusal(self, run: Ticket, now: float) -> None:
+        """Let a refusal suggest a limit, support the current one, or count against it."""
+        load = self._load
+        limit = self.limit
         if limit is not None and load < limit.runs:
-            limit.refused_below += 1
-        # The agent may still have counted the runs that have just ended.
-        lacking = 1 if limit is None else max(limit.runs - load, 0)
-        if 0 < lacking <= len(self._ends) and self._ends[-lacking] >= run.started_at - self.race_seconds:
+            limit.refused_below_limit += 1
+        if self._raced_with_ending_runs(run):
             return
-        is_new = load not in self._refused_loads
-        self._refused_loads.add(load)
-        if load == 0:
-            if is_new:
+        is_first_in_epoch = load not in self._loads_refused_in_epoch
+        self._loads_refused_in_epoch.add(load)
+        if load == 0:  # no concurrency limit explains a refusal by an idle agent
+            if is_first_in_epoch:
                 self._disprove(now)
             return
-        if limit is not None and load < limit.runs and is_new:
-            self._object(limit, now)
-        limit = self.limit = self.limit or _Limit(load, served_below=load)
-        if load != limit.runs:
-            return
-        # Each disproved limit raises the bar, because one of many attempts would succeed by chance.
-        bar = 1 + math.log1p(self._doubts_at(now))
-        limit.refused, limit.refused_at = limit.refused + 1, now
-        needed = bar * (_MIN_CREDIT + _SMALL_LIMIT_CREDIT / load**2)
-        limit.credit = min(limit.credit + is_new, needed + _PENALTY)
-        limit.confirmed |= limit.credit >= needed and limit.surprise >= bar * _MIN_SURPRISE
+        if limit is not None and load < limit.runs and is_first_in_epoch:
+            self._count_counterexample(limit, now)  # this can drop the limit
+        if self.limit is None:
+            self.limit = _SupposedLimit(load, served_below_limit=load)
+        if load == self.limit.runs:
+            self._support(self.limit, now, earns_credit=is_first_in_epoch)
 
-    def _object(self, limit: _Limit, now: float) -> None:
-        limit.credit -= _PENALTY
+    def _raced_with_ending_runs(self, refused_run: Ticket) -> bool:
+        """Return whether the agent may have been full, because it still counted runs that had just ended."""
+        runs_short_of_full = 1 if self.limit is None else max(self.limit.runs - self._load, 0)
+        if not 0 < runs_short_of_full <= len(self._recent_ends):
+            return False
+        return self._recent_ends[-runs_short_of_full] >= refused_run.started_at - self.race_seconds
+
+    def _support(self, limit: _SupposedLimit, now: float, *, earns_credit: bool) -> None:
+        """Count a refusal at exactly the limit, and confirm the limit if the evidence is now sufficient."""
+        limit.refused_when_full += 1
+        limit.refused_at = now
+        # Each disproved limit makes the test stricter, because one of many attempts would succeed by chance.
+        strictness = 1 + math.log1p(self._disproofs_at(now))
+        required_credit = strictness * (_MIN_CREDIT + _SMALL_LIMIT_CREDIT / limit.runs**2)
+        # The cap lets a few counterexamples drop even an old limit, when the agent's configuration has changed.
+        limit.credit = min(limit.credit + earns_credit, required_credit + _COUNTEREXAMPLE_PENALTY)
+        if limit.credit >= required_credit and limit.surprise >= strictness * _MIN_SURPRISE:
+            limit.confirmed = True
+
+    def _count_counterexample(self, limit: _SupposedLimit, now: float) -> None:
+        limit.credit -= _COUNTEREXAMPLE_PENALTY
         if limit.credit < 0:
             self._disprove(now)
 
     def _disprove(self, now: float) -> None:
-        self.limit, self._doubts, self._doubted_at = None, self._doubts_at(now) + 1, now
+        self.limit = None
+        self._disproofs = self._disproofs_at(now) + 1
+        self._disproved_at = now
 
-    def _doubts_at(self, now: float) -> float:
-        return self._doubts * math.exp((self._doubted_at - now) / _DOUBT_SECONDS)
+    def _disproofs_at(self, now: float) -> float:
+        return self._disproofs * math.exp((self._disproved_at - now) / _DISPROOF_DECAY_SECONDS)
 
 
 class Refusals:
-    """The runs of one agent. `clock` is monotonic, in seconds."""
+    """Collects the starts and ends of one agent's runs, and passes them to the searches in order of time.
+
+    Args:
+        clock: A monotonic clock, in seconds.
+    """
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._searches = [_Search(*scale) for scale in _SCALES]
-        self._events: deque[tuple[Ticket, float | None]] = deque()
-        """Each run at its start, and again with the time of its end."""
-        self._advanced_for: object = None
+        self._searches = [_Search(scale.brief_seconds, scale.race_seconds) for scale in _TIME_SCALES]
+        self._pending_events: deque[tuple[Ticket, float | None]] = deque()
+        """The events that the searches have not seen. A run appears with None at its start, then with its end time."""
+        self._advanced_to_event: object = None
+        """The event to whose time the searches were last advanced."""
 
     def start(self) -> Ticket:
-        """Record the admission of a run."""
+        """Record that a run has got a worker."""
         run = Ticket(self._clock())
-        self._events.append((run, None))
+        self._pending_events.append((run, None))
         return run
 
     def finish(self, ticket: Ticket, refused: bool) -> None:
@@ -180,28 +251,33 @@ class Refusals:
         now = self._clock()
         ticket.seconds = now - ticket.started_at
         ticket.refused = refused and ticket.seconds < REFUSAL_SECONDS
-        self._events.append((ticket, now))
-        self._replay(now)
+        self._pending_events.append((ticket, now))
+        self._process_events(now)
 
     @property
     def accepted_concurrency(self) -> int | None:
         """The number of concurrent runs above which the agent refuses, or None if no such limit is known."""
         now = self._clock()
-        self._replay(now)
-        limits = (search.limit for search in self._searches if search.limit is not None)
-        return next((each.runs for each in limits if each.confirmed and now < each.refused_at + FORGET_SECONDS), None)
+        self._process_events(now)
+        for search in self._searches:
+            limit = search.limit
+            if limit is not None and limit.confirmed and now < limit.refused_at + FORGET_SECONDS:
+                return limit.runs
+        return None
 
-    def _replay(self, now: float) -> None:
-        """Pass on the events up to the first run that can still be refused."""
-        while self._events:
-            run, ended_at = self._events[0]
-            if self._advanced_for is not self._events[0]:  # one open run can be the first event in many replays
-                self._advanced_for = self._events[0]
+    def _process_events(self, now: float) -> None:
+        """Pass the pending events to the searches, up to the start of the first run that can still be refused."""
+        while self._pending_events:
+            event = self._pending_events[0]
+            run, ended_at = event
+            if event is not self._advanced_to_event:  # an open run can stay the first event for many calls
+                self._advanced_to_event = event
                 for search in self._searches:
                     search.advance(run.started_at if ended_at is None else ended_at)
-            if run.seconds == math.inf and now - run.started_at < REFUSAL_SECONDS:
+            can_still_be_refused = run.seconds == math.inf and now - run.started_at < REFUSAL_SECONDS
+            if can_still_be_refused:
                 return
-            self._events.popleft()
+            self._pending_events.popleft()
             for search in self._searches:
                 if ended_at is None:
                     search.started(run)

@@ -1,4 +1,17 @@
-"""The transfer of one request to a server, and of its response to the client."""
+"""Transfers one request to a server, and its response to the client.
+
+Question: what does the client receive, whatever the server and the client do in between?
+
+The *server* is this pod's agent or the gate of another pod. `Relay` has the steps that are the same for both, and
+`AgentRelay` adds those for the agent.
+
+Invariant: the gate reports a broken transfer. If the server fails before its response headers, the client gets an error
+status. If it fails after them, the gate aborts the connection, so that the client cannot take a part for the whole.
+
+Example: the client gets 503 if the agent does not accept connections, and 502 if the agent closes the connection
+without a response. If the agent sends status 200 and then crashes, the client sees 200 and a broken connection, and the
+gate counts the run as failed.
+"""
 
 from __future__ import annotations
 
@@ -24,20 +37,25 @@ from agentscaler_runtime.outcome import Outcome
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
 THINKING_SECONDS: Final = 8.0
-"""How long a silent connection of a new kind is taken for a chat that has yet to send its first token."""
+"""How long the gate waits for the first token on a new, silent connection, before it treats the connection as idle.
+
+A shorter time would release the worker of a chat that is still thinking. A longer one would let idle connections, such
+as logins, block workers for longer.
+"""
 
 log = logging.getLogger(__name__)
 
 
 class Relay(ABC):
-    """What is the same for every server. Paths are never logged, because they can contain tokens or names.
+    """The steps of a transfer to any server. It never logs a path, because a path can contain tokens or names.
 
     Attributes:
         name: What the log calls the server.
         name_for_client: What an error response calls the server.
     """
 
-    name = name_for_client = "agent"
+    name = "agent"
+    name_for_client = "agent"
 
     def __init__(self, runtime: Runtime, agent: Agent) -> None:
         self._runtime = runtime
@@ -54,7 +72,8 @@ class Relay(ABC):
                     return Written(status=101)
                 return await self._stream(exchange, response)
         except asyncio.CancelledError:
-            if self._agent.listens and exchange.body.forwarded:  # otherwise the agent never got the whole request
+            agent_has_whole_request = self._agent.listens and exchange.body.forwarded
+            if agent_has_whole_request:  # only then can it still be working for the client that has left
                 exchange.progress.client_left()
             raise
         except AgentAwayError:
@@ -82,21 +101,25 @@ class Relay(ABC):
         """Return whether to close the client's connection, so that its next request can reach a pod without a queue."""
 
     async def _stream(self, exchange: Exchange, upstream: ClientResponse) -> web.StreamResponse:
-        request, response, progress = exchange.request, exchange.response, exchange.progress
+        """Pass on the server's status, headers and body."""
+        request = exchange.request
+        response = exchange.response
+        progress = exchange.progress
         if exchange.is_run:
             progress.outcome = Outcome(upstream.status, upstream.headers.get)
-        read = self.reader(exchange, upstream)
+        examine_chunk = self.reader(exchange, upstream)
         response.set_status(upstream.status, upstream.reason)
         response.headers.extend(end_to_end(upstream.headers))
-        # Decided only here, before the headers are sent. A close that they did not announce would race with
-        # the client's next request.
+        # The gate must decide this before it sends the headers. A close that they did not announce would race with the
+        # client's next request.
         if not self._runtime.ready or self.should_rebalance(exchange):
             response.force_close()
+        is_subscription = exchange.can_idle and exchange.run is not None and upstream.status == 200
         try:
-            if exchange.can_idle and exchange.run is not None and exchange.timed is not None and upstream.status == 200:
-                await self._subscription(exchange, upstream, exchange.timed.kind)
+            if is_subscription and exchange.timed is not None:
+                await self._stream_subscription(exchange, upstream, exchange.timed.kind)
             else:
-                await pass_on(request, upstream, response, read)
+                await pass_on(request, upstream, response, examine_chunk)
         except ConnectionError:  # the client disconnected; a server's disconnect raises ClientError
             progress.client_left()
             return Written(status=response.status)
@@ -116,43 +139,52 @@ class Relay(ABC):
         return response
 
     async def _tunnel(self, exchange: Exchange, response: ClientResponse) -> None:
-        activity = exchange.activity = SocketActivity()
-        with self._counting_runs(activity, exchange):
+        """Pass on the frames of a WebSocket in both directions, until one side closes it."""
+        activity = SocketActivity()
+        exchange.activity = activity
+        with self._counting_active_periods(activity, exchange):
             await tunnel(exchange.request, response, activity.from_client.feed, activity.from_agent.feed)
 
-    async def _subscription(self, exchange: Exchange, upstream: ClientResponse, kind: Kind) -> None:
-        activity, is_opaque = MessageActivity(), "Content-Encoding" in upstream.headers
+    async def _stream_subscription(self, exchange: Exchange, upstream: ClientResponse, kind: Kind) -> None:
+        """Pass on a GraphQL subscription. Like a WebSocket, it holds a worker only while results arrive."""
+        activity = MessageActivity()
+        is_compressed = "Content-Encoding" in upstream.headers
         activity.client_sent(0)  # a drain waits for the first result, as for the reply to a message
 
-        def read(chunk: bytes) -> None:
-            if is_opaque or b'"data"' in chunk:  # every GraphQL result has this member, and no heartbeat does
-                activity.agent_sent(HEARTBEAT_BYTES + 1)
+        def examine_chunk(chunk: bytes) -> None:
+            # Every GraphQL result has the member "data", and no heartbeat does. A compressed chunk could be either.
+            if is_compressed or b'"data"' in chunk:
+                activity.agent_sent(HEARTBEAT_BYTES + 1)  # this size makes it count as a real message
 
-        with self._counting_runs(activity, exchange):
-            await pass_on(exchange.request, upstream, exchange.response, read)
-        if activity.message_at > -math.inf:
-            kind.stop_idling()
+        with self._counting_active_periods(activity, exchange):
+            await pass_on(exchange.request, upstream, exchange.response, examine_chunk)
+        has_sent_result = activity.message_at > -math.inf
+        if has_sent_result:
+            kind.stop_idling()  # the agent sent a result and ended the stream, so this kind is an ordinary run
 
     @contextmanager
-    def _counting_runs(self, activity: MessageActivity, exchange: Exchange) -> Iterator[None]:
+    def _counting_active_periods(self, activity: MessageActivity, exchange: Exchange) -> Iterator[None]:
+        """Run `_count_active_periods` in the background during the context, if the connection is a run."""
         exchange.progress.upgraded(activity)
-        counting = None if exchange.run is None else asyncio.create_task(self._count_runs(activity, exchange))
+        task = None if exchange.run is None else asyncio.create_task(self._count_active_periods(activity, exchange))
         try:
             yield
         finally:
-            if counting is not None:
-                counting.cancel()
+            if task is not None:
+                task.cancel()
 
-    async def _count_runs(self, activity: MessageActivity, exchange: Exchange) -> None:
+    async def _count_active_periods(self, activity: MessageActivity, exchange: Exchange) -> None:
         """Count each active period of a WebSocket or a subscription as one run.
 
-        Messages are never queued, because heartbeats and cancellations would wait behind them on the same connection.
+        The first period uses the worker for which the request has waited. Each later one takes a worker without
+        waiting, because heartbeats and cancellations would be stuck behind a queued message on the same connection.
         """
-        waited_seconds = 0.0 if exchange.timed is None else await _outwait_thinking(activity, exchange.timed.kind)
+        timed = exchange.timed
+        waited_seconds = 0.0 if timed is None else await _wait_for_first_token(activity, timed.kind)
         await activity.wait_idle()
-        if exchange.timed is not None:
-            exchange.timed.started_at += waited_seconds  # the gate's wait is no part of its duration
-            exchange.timed.status = 101
+        if timed is not None:
+            timed.started_at += waited_seconds  # the gate's own wait is not part of the run's duration
+            timed.status = 101
         await exchange.worker.aclose()
         while True:
             await activity.wait_active()
@@ -163,13 +195,18 @@ class Relay(ABC):
                     return
 
 
-async def _outwait_thinking(activity: MessageActivity, kind: Kind) -> float:
-    """Give a new connection time for its first token, unless its kind falls idle. Return the time that this added."""
+async def _wait_for_first_token(activity: MessageActivity, kind: Kind) -> float:
+    """Give a new connection time for its first token, unless its kind usually falls idle at once.
+
+    Return the seconds by which this wait has prolonged the run.
+    """
     seconds = 0.0 if kind.is_quick else THINKING_SECONDS
-    if isinstance(activity, SocketActivity):
-        return 0.0 if kind.replies_late else await activity.outwait_opening(seconds, kind.replied_late)
-    await asyncio.sleep(seconds)
-    return seconds
+    if not isinstance(activity, SocketActivity):  # a subscription
+        await asyncio.sleep(seconds)
+        return seconds
+    if kind.replies_late:  # the opening message then gets the full time for a reply, like any other message
+        return 0.0
+    return await activity.outwait_opening(seconds, kind.replied_late)
 
 
 class AgentRelay(Relay):
@@ -179,18 +216,18 @@ class AgentRelay(Relay):
         super().__init__(runtime, agent)
         self._sessions = sessions
 
-    def ran(self, status: int) -> None:
-        """Record the outcome of a run that has ended. A gate that works alone has no use for it."""
+    def record_run_status(self, status: int) -> None:
+        """Record the outcome of a run for the pod's health. Only a gate with peers needs it, and overrides this."""
 
     def open(self, exchange: Exchange, peer_headers: tuple[str, ...] = ()) -> Awaitable[ClientResponse]:
-        """Send the request, and wait for the response headers."""
+        """Send the request to the agent without `peer_headers`, and wait for the response headers."""
         request = exchange.request
         mcp_version = request.headers.get("MCP-Protocol-Version", "")
         exchange.progress.sending(request.method, request.content_length, mcp_version)
         return self._agent.send(request, exchange.body, upgrade=exchange.upgrade, peer_headers=peer_headers)
 
     async def responded(self, exchange: Exchange, response: ClientResponse) -> None:
-        """Examine the response headers."""
+        """Tell an unfinished upload that the agent is working, and record whether a session began or ended."""
         if exchange.upload is not None:
             exchange.upload.responded()
         self._sessions.responded(exchange.session, exchange.request.method, response.status, response.headers)
@@ -201,5 +238,5 @@ class AgentRelay(Relay):
         return exchange.progress.read
 
     def should_rebalance(self, exchange: Exchange) -> bool:
-        """Return whether to close the client's connection."""
+        """Return whether this is a run, and the pod is so busy that the client should reconnect to another pod."""
         return exchange.run is not None and self._runtime.should_close_connection(exchange.run)

@@ -1,6 +1,15 @@
-"""An upload holds no worker while the agent only waits for its client.
+"""Lends the worker of a slow upload to other runs.
 
-The body keeps flowing to the agent, but its end needs a worker or a place, so the work itself keeps to the bound.
+Question: is the agent working on this request, or only waiting for the client to send the body?
+
+If the client is slow, the request gives up its worker, and its body keeps flowing to the agent. The gate holds back
+only the last chunk, until the request has a worker again or may pass as a quick request.
+
+Invariant: the agent gets the complete body only after that second admission, so its work stays within the limit. The
+one exception is an agent that responds before the body is complete, because it is then already working.
+
+Example: a client takes 60 s to upload a file. After 0.5 s of waiting for the client, the request releases its worker.
+At 60 s it waits for the next free worker, and the agent then gets the last chunk.
 """
 
 from __future__ import annotations
@@ -14,43 +23,52 @@ from agentscaler_runtime.run_queue import Admission
 
 
 class Upload:
-    """One admitted request whose body has not arrived completely."""
+    """One admitted request whose body has not arrived completely. `RequestBody` calls `slowed` and `completed`."""
 
     def __init__(self, limiter: WorkerLimiter, admission: Admission, timed: Timed) -> None:
         self._limiter = limiter
         self._admission = admission
         self._timed = timed
-        self._is_settled = self._has_ended = False
+        self._may_release_worker = True
+        """False once the body is complete, the agent has responded, or the request has ended."""
+        self._has_ended = False
         self.timeout: asyncio.Timeout | None = None
         """The run's timeout, which pauses during a wait for a worker."""
 
     def slowed(self) -> None:
-        """Give up the worker."""
-        if not self._is_settled:
+        """Give up the worker, because the client is slow."""
+        if self._may_release_worker:
             self._limiter.step_aside(self._admission)
 
     async def completed(self) -> None:
-        """Wait for a worker again."""
-        if (turn := self._come_back()) is None:
+        """Wait for a worker before the last chunk goes to the agent, if the request has given up its own."""
+        turn = self._reclaim_worker()
+        if turn is None:
             return
-        if self.timeout is None or self.timeout.expired() or (deadline := self.timeout.when()) is None:
+        timeout = self.timeout
+        deadline = None if timeout is None or timeout.expired() else timeout.when()
+        if timeout is None or deadline is None:
             await turn
             return
-        now = asyncio.get_running_loop().time
-        remaining_seconds = deadline - now()
-        self.timeout.reschedule(None)
+        # The timeout limits the agent's time, so it pauses during the wait.
+        loop = asyncio.get_running_loop()
+        remaining_seconds = deadline - loop.time()
+        timeout.reschedule(None)
         await turn
         if not self._has_ended:
-            self.timeout.reschedule(now() + remaining_seconds)
+            timeout.reschedule(loop.time() + remaining_seconds)
 
     def responded(self) -> None:
-        """Note that the agent works on the body as it arrives. The request needs a worker, but cannot wait for it."""
-        self._come_back()
+        """Ask for a worker without waiting for it, because the agent has responded and so is already working."""
+        self._reclaim_worker()
 
     def ended(self) -> None:
-        """Note that the request has ended. The task that sends its body can outlive it."""
-        self._is_settled = self._has_ended = True
+        """Record that the request has ended. The task that sends its body can outlive it, and still call this class."""
+        self._may_release_worker = False
+        self._has_ended = True
 
-    def _come_back(self) -> Awaitable[None] | None:
-        is_aside, self._is_settled = not self._is_settled and self._timed.phase is Phase.ABSENT, True
-        return self._limiter.come_back(self._timed) if is_aside else None
+    def _reclaim_worker(self) -> Awaitable[None] | None:
+        """Ask for a worker if the request has given up its own, and return the wait for it. Ask at most once."""
+        has_released_worker = self._may_release_worker and self._timed.phase is Phase.ABSENT
+        self._may_release_worker = False
+        return self._limiter.come_back(self._timed) if has_released_worker else None
