@@ -19,6 +19,8 @@ RUN /opt/agentscaler/bin/python -m compileall -q -j 2 -x 'kubernetes/client/(api
       /opt/agentscaler/lib
 COPY pyproject.toml README.md LICENSE ./
 COPY operator operator
+COPY gate gate
+COPY cli cli
 COPY clients/python/src clients/python/src
 RUN /build/bin/pip wheel --quiet --no-deps --no-build-isolation --wheel-dir /wheels . && \
     /build/bin/pip --python /opt/agentscaler/bin/python install --quiet --no-compile --no-deps /wheels/*.whl && \

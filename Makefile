@@ -105,7 +105,7 @@ test-gitops: tools ## Test the health checks for Argo CD and Flux (compiles Flux
 	$(BIN)/python -m pytest --verbose e2e/gitops
 
 search: setup ## Run the property tests of the core with new random examples (EFFORT=20 runs 20 times as many)
-	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/core/test_state.py tests/unit/core/test_external.py tests/unit/core/test_schedules.py
+	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/operator/core/test_state.py tests/unit/operator/core/test_external.py tests/unit/operator/core/test_schedules.py
 
 e2e: tools ## Run the scenarios on kind (needs Docker, or root and docker.io; FULL=1 adds e2e-frameworks)
 	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(OBJECTIVES) --ignore=$(FULL_PODS) --ignore=$(TUNING) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios

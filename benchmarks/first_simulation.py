@@ -13,7 +13,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from benchmarks.baseline import ROOT, source_of
+from benchmarks.baseline import PACKAGES, ROOT, source_of
 
 BASELINE: Final = "001fee95"
 """Version 0.5.0, which compiles the kernel for every first simulation."""
@@ -38,7 +38,7 @@ def measure(source: Path, load: Path, cache: Path) -> Measurement:
     """Simulate the default policies with the sources in `source`, and with `cache` as the empty cache directory."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("NUMBA_")}
     environment["XDG_CACHE_HOME"] = str(cache)
-    environment["PYTHONPATH"] = os.pathsep.join(str(source / part) for part in ("operator", "clients/python/src"))
+    environment["PYTHONPATH"] = os.pathsep.join(str(source / part) for part in PACKAGES)
     command = [sys.executable, "-m", "agentscaler", "simulate", "--trace", str(load), "--json", "-"]
     before = _cpu_seconds_of_children()
     done = subprocess.run(command, env=environment, check=True, stdout=subprocess.PIPE)

@@ -21,8 +21,8 @@ from types import FrameType
 import requests
 from rich.console import Console
 
-from agentscaler.cli.common.cluster import CliError
-from agentscaler.cli.simulation.simulation_extra import extra
+from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.simulation.simulation_extra import extra
 from demo.goals import is_reached
 from demo.judge import Span
 from demo.observed import Observations

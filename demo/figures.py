@@ -8,8 +8,8 @@ from html import escape
 from textwrap import wrap
 from typing import Any
 
-from agentscaler.simulate.report import plot
-from agentscaler.simulate.report.plot import COLOURS, GREY_BAND, OUTAGE_BAND, Figure
+from agentscaler_cli.simulate.report import plot
+from agentscaler_cli.simulate.report.plot import COLOURS, GREY_BAND, OUTAGE_BAND, Figure
 from demo import timelines
 from demo.judge import changed_settings
 from demo.observed import AgentSample, Observations, SettingsWrite

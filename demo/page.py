@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from agentscaler.simulate.report.page import Cell, figure, heading, note, page, table
+from agentscaler_cli.simulate.report.page import Cell, figure, heading, note, page, table
 from demo.figures import figures
 from demo.observed import Observations
 from demo.plan import Manifest

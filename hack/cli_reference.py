@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from typer.main import get_command
 
-from agentscaler.cli import app
-from agentscaler.gate.command import build_parser
+from agentscaler_cli import app
+from agentscaler_gate.command import build_parser
 from hack import markdown
 
 _INTRODUCTION: Final = """\

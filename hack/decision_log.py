@@ -32,10 +32,10 @@ ROOT: Final = Path(__file__).parents[1]
 FILE_NAME: Final = "decisions.jsonl.gz"
 """One line for each decision, with the test that made it, its decision record, and the state as status stores it."""
 SOURCES: Final = (
-    "tests/unit/core",
-    "tests/unit/stored",
+    "tests/unit/operator/core",
+    "tests/unit/operator/stored",
     "tests/property/test_decide.py",
-    "tests/unit/simulate/test_agents.py",
+    "tests/unit/cli/simulate/test_agents.py",
     "tests/unit/benchmarks/test_control_objectives.py",
 )
 """Closed loops and corner cases, states of released versions, random inputs, and scenarios of the simulator."""

@@ -37,6 +37,7 @@ RETIRED_TERMS: Final = {
 }
 """Nonstandard terms, and what to write instead. They may appear as API names, in code or in quotation marks."""
 _LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
+PROGRAMS: Final = ("operator", "gate", "cli")
 _SOURCE: Final = re.compile(r"`([a-z_/0-9]+\.py)`")
 _QUOTED: Final = re.compile(r'`[^`]*`|"[^"]*"')
 
@@ -64,7 +65,7 @@ def _line_problems(root: Path, page: Path, line: str) -> Iterator[str]:
         if "://" not in target and not _resolves(page, target):
             yield f"The link target {target} does not exist."
     for name in _SOURCE.findall(line):
-        if not (root / name).exists() and not any((root / "operator" / "agentscaler").rglob(name)):
+        if not (root / name).exists() and not any(any((root / program).rglob(name)) for program in PROGRAMS):
             yield f"The file {name} does not exist."
     for term, replacement in RETIRED_TERMS.items():
         if found := re.search(rf"\b({term})\b", _QUOTED.sub("_", text), re.IGNORECASE):

@@ -24,4 +24,4 @@ jobs:
       - run: make setup
       - run: .venv/bin/python -m pip install --upgrade aiohttp
       - run: .venv/bin/python -m pytest --numprocesses 4 tests/unit/gate tests/component/gate
-      - run: FULL=1 .venv/bin/python -m pytest tests/component/kube/test_watch.py
+      - run: FULL=1 .venv/bin/python -m pytest tests/component/operator/kube/test_watch.py

@@ -12,8 +12,8 @@ from time import monotonic
 from rich.console import Console
 from rich.progress import Progress
 
-from agentscaler.simulate.score import Row
-from agentscaler.simulate.traces.suite import Load
+from agentscaler_cli.simulate.score import Row
+from agentscaler_cli.simulate.traces.suite import Load
 from benchmarks.control import bars, burst, contest_report, data, plot, scenario_report, step, table
 from benchmarks.control.bench import Bench, Only
 from benchmarks.control.cells import PROCESSES, Entry

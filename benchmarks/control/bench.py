@@ -10,8 +10,8 @@ from typing import TypeVar
 
 from rich.progress import Progress
 
-from agentscaler.simulate.baselines.clairvoyant import static_replicas
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.baselines.clairvoyant import static_replicas
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control import contest_report, scenario_report
 from benchmarks.control.cells import PRODUCT, Entry, Group, case_of, each, rows_of
 from benchmarks.control.contest import Contest, contest

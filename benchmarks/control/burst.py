@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from math import inf
 
-from agentscaler.simulate.engine.model import Calls, Routing
+from agentscaler_cli.simulate.engine.model import Calls, Routing
 from benchmarks.control import overrides
 from benchmarks.control.bars import Line
 from benchmarks.control.cells import Entry, Group, rows_of

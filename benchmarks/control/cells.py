@@ -17,10 +17,10 @@ from typing import Any, TypeVar
 import numpy as np
 
 import agentscaler
-from agentscaler.simulate.engine.model import Variant
-from agentscaler.simulate.policies import make
-from agentscaler.simulate.run import Case, prepare, simulate
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.engine.model import Variant
+from agentscaler_cli.simulate.policies import make
+from agentscaler_cli.simulate.run import Case, prepare, simulate
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control.loads import AnyLoad, calls, draw, steps
 
 PROCESSES = 2

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 from statistics import fmean
 
-from agentscaler.simulate import policies
-from agentscaler.simulate.baselines.fitted import FittedHpa
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate import policies
+from agentscaler_cli.simulate.baselines.fitted import FittedHpa
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control.cells import PRODUCT, Entry, Group, rows_of
 from benchmarks.control.population import Agent
 from benchmarks.control.scenarios import MAX_REPLICAS

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from statistics import geometric_mean
 
-from agentscaler.simulate.product import Agentscaler
-from agentscaler.simulate.run import Timeline, play
+from agentscaler_cli.simulate.product import Agentscaler
+from agentscaler_cli.simulate.run import Timeline, play
 from benchmarks.control.bars import Line
 from benchmarks.control.cells import case_of
 from benchmarks.control.contest import Arm, Contest, group

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from argparse import ArgumentParser
 
-from agentscaler.simulate.traces import suite
+from agentscaler_cli.simulate.traces import suite
 from benchmarks.traces import collection
 
 

@@ -8,7 +8,7 @@ from enum import StrEnum
 from math import inf, sqrt
 from statistics import fmean, stdev
 
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.score import Row
 
 T_QUANTILES = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
 """Student's t for a 95 % interval, from one degree of freedom on. The last value errs high for more than ten."""

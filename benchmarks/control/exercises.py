@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from agentscaler.simulate.engine.model import Growth, Routing, ServiceModel, Variant
-from agentscaler.simulate.traces.suite import SUITE, Load
+from agentscaler_cli.simulate.engine.model import Growth, Routing, ServiceModel, Variant
+from agentscaler_cli.simulate.traces.suite import SUITE, Load
 from benchmarks.control.cells import PRODUCT, Entry, Group
 from benchmarks.control.contest import Arm, group
 from benchmarks.control.loads import AnyLoad

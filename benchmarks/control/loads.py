@@ -10,11 +10,11 @@ from pathlib import Path
 
 import numpy as np
 
-from agentscaler.simulate.engine.state import Floats
-from agentscaler.simulate.engine.workload import measured_calls
-from agentscaler.simulate.traces import suite, synthetic
-from agentscaler.simulate.traces.recording import Trace
-from agentscaler.simulate.traces.suite import Load
+from agentscaler_cli.simulate.engine.state import Floats
+from agentscaler_cli.simulate.engine.workload import measured_calls
+from agentscaler_cli.simulate.traces import suite, synthetic
+from agentscaler_cli.simulate.traces.recording import Trace
+from agentscaler_cli.simulate.traces.suite import Load
 from benchmarks.control.natures import Nature
 from benchmarks.control.profiles import Profile
 from benchmarks.traces.sessions import MAX_TOOL_SECONDS

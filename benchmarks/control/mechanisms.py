@@ -10,8 +10,8 @@ from statistics import fmean, geometric_mean
 
 from rich.progress import Progress
 
-from agentscaler.simulate.score import Row
-from agentscaler.simulate.traces import suite
+from agentscaler_cli.simulate.score import Row
+from agentscaler_cli.simulate.traces import suite
 from benchmarks.control import data
 from benchmarks.control.ablations import ABLATIONS, Ablation
 from benchmarks.control.cells import PROCESSES, PRODUCT, Entry, Group, each, rows_of

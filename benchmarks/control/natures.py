@@ -12,9 +12,9 @@ from zlib import crc32
 
 import numpy as np
 
-from agentscaler.simulate.engine.state import Floats
-from agentscaler.simulate.traces import arrivals
-from agentscaler.simulate.traces.recording import Trace
+from agentscaler_cli.simulate.engine.state import Floats
+from agentscaler_cli.simulate.traces import arrivals
+from agentscaler_cli.simulate.traces.recording import Trace
 
 HOURS = 6
 SECONDS = HOURS * 3600

@@ -11,10 +11,10 @@ from importlib import import_module
 from types import ModuleType
 from typing import Any
 
-from agentscaler.simulate import policies
-from agentscaler.simulate.engine.scrape import View
-from agentscaler.simulate.engine.world import Orders
-from agentscaler.simulate.product import Agentscaler
+from agentscaler_cli.simulate import policies
+from agentscaler_cli.simulate.engine.scrape import View
+from agentscaler_cli.simulate.engine.world import Orders
+from agentscaler_cli.simulate.product import Agentscaler
 from benchmarks.control.cells import PRODUCT
 
 POLICY = f"{PRODUCT}-with"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 
-from agentscaler.simulate.engine.model import MemoryDistribution, Routing, StartUp, Variant, Workers
+from agentscaler_cli.simulate.engine.model import MemoryDistribution, Routing, StartUp, Variant, Workers
 from benchmarks.control.bars import Bar
 from benchmarks.control.cells import Entry
 from benchmarks.control.population import CODING

@@ -10,8 +10,8 @@ from random import Random
 from agentscaler.api.spec import parse_spec
 from agentscaler.core.model.policy import Policy
 from agentscaler.policy.resolve import resolve
-from agentscaler.simulate.engine.call_sequence import SHORT_RUN_SECONDS
-from agentscaler.simulate.engine.model import (
+from agentscaler_cli.simulate.engine.call_sequence import SHORT_RUN_SECONDS
+from agentscaler_cli.simulate.engine.model import (
     Calls,
     Dependency,
     Refusal,
@@ -22,7 +22,7 @@ from agentscaler.simulate.engine.model import (
     StartUp,
     Variant,
 )
-from agentscaler.simulate.engine.state import MAX_WORKERS
+from agentscaler_cli.simulate.engine.state import MAX_WORKERS
 from benchmarks.control.profiles import QUICK_SECONDS, Points, Profile
 from benchmarks.control.scenarios import AGENT, MAX_REPLICAS, service
 

@@ -8,8 +8,8 @@ from zlib import crc32
 
 import numpy as np
 
-from agentscaler.simulate.traces import arrivals
-from agentscaler.simulate.traces.recording import Trace
+from agentscaler_cli.simulate.traces import arrivals
+from agentscaler_cli.simulate.traces.recording import Trace
 
 HOUR = 3600
 QUICK_SECONDS = 0.2

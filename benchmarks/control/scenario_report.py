@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from math import inf
 from statistics import fmean, median
 
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control.bars import Line
 from benchmarks.control.cells import PRODUCT, Entry, Group
 from benchmarks.control.scenarios import Kind, Scenario

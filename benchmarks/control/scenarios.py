@@ -6,7 +6,7 @@ from dataclasses import dataclass, replace
 from enum import StrEnum
 from math import inf
 
-from agentscaler.simulate.engine.model import (
+from agentscaler_cli.simulate.engine.model import (
     GIBIBYTE,
     MEGABYTE,
     Dependency,
@@ -15,8 +15,8 @@ from agentscaler.simulate.engine.model import (
     Variant,
     Workers,
 )
-from agentscaler.simulate.product import Agentscaler
-from agentscaler.simulate.run import Case, prepare
+from agentscaler_cli.simulate.product import Agentscaler
+from agentscaler_cli.simulate.run import Case, prepare
 from benchmarks.control.profiles import HOUR, Profile, bursts, drift, first_burst, steady
 
 MAX_REPLICAS = 20

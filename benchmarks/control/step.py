@@ -6,11 +6,11 @@ from dataclasses import dataclass, replace
 
 import numpy as np
 
-from agentscaler.simulate import policies
-from agentscaler.simulate.engine import state
-from agentscaler.simulate.engine.model import Variant, Workers
-from agentscaler.simulate.run import Case, play, prepare
-from agentscaler.simulate.traces import synthetic
+from agentscaler_cli.simulate import policies
+from agentscaler_cli.simulate.engine import state
+from agentscaler_cli.simulate.engine.model import Variant, Workers
+from agentscaler_cli.simulate.run import Case, play, prepare
+from agentscaler_cli.simulate.traces import synthetic
 from benchmarks.control.bars import OURS, Line
 from benchmarks.control.loads import calls
 

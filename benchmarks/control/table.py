@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.score import Row
 
 RESAMPLES = 2000
 SLO_PERCENT = 1.0

@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from functools import partial
 
-from agentscaler.simulate.engine.model import MemoryDistribution, Variant
-from agentscaler.simulate.hindsight import LIMITS, Pair, best_pair
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.engine.model import MemoryDistribution, Variant
+from agentscaler_cli.simulate.hindsight import LIMITS, Pair, best_pair
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control.cells import Entry, Group, rows_of
 from benchmarks.control.loads import AnyLoad
 

@@ -29,7 +29,7 @@ class Version:
     def in_new_processes(self) -> Iterator[None]:
         """Make processes that are spawned inside the block import this version."""
         before = sys.path[:]
-        sys.path[:0] = [str(self.folder / "operator"), str(self.folder)]
+        sys.path[:0] = [str(self.folder / each) for each in ("operator", "gate", "cli", ".")]
         try:
             yield
         finally:

@@ -16,8 +16,8 @@ from typing import Final
 from aiohttp import ClientSession, ClientTimeout, web
 from yarl import URL
 
-from agentscaler.gate.serve import Options, serve
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.serve import Options, serve
+from agentscaler_gate.transport.address import Address
 from benchmarks.gate import fairness
 from benchmarks.gate.fairness import RUN_SECONDS, SECONDS, Arm, Result
 from benchmarks.gate.mock_provider import Answer, Call, MockProvider, TokenBucket

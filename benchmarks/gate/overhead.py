@@ -16,9 +16,9 @@ from statistics import median
 
 import psutil
 
-from benchmarks.baseline import source_of
+from benchmarks.baseline import PACKAGES, source_of
 from benchmarks.gate import client
-from benchmarks.gate.pods import PACKAGES, ROOT, gate_process
+from benchmarks.gate.pods import ROOT, gate_process
 from harness.builder import go, go_environment
 from harness.process import Process, free_port, serves
 
@@ -101,7 +101,7 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
         check=True,
         env={**os.environ, **go_environment()},
     )
-    for package in ("operator/agentscaler", "clients/python/src"):  # the image has bytecode too
+    for package in PACKAGES:  # the image has bytecode too
         compileall.compile_dir(ROOT / package, quiet=1)
     agent, alone, sharing, peer, proxy = (free_port() for _ in range(5))
     url = f"http://127.0.0.1:{agent}"

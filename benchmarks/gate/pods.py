@@ -18,7 +18,6 @@ from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, web
 from harness.process import Process, free_port
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("operator", "clients/python/src")
 _START_SECONDS = 300.0
 _STARTS_AT_ONCE = 5
 _AGENT_HOST = "127.0.0.2"

@@ -21,8 +21,8 @@ from typing import Any, Final
 from aiohttp import ClientError, ClientSession, ClientTimeout, web
 from yarl import URL
 
-from agentscaler.gate.serve import Options, serve
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.serve import Options, serve
+from agentscaler_gate.transport.address import Address
 from benchmarks.gate.cases import Case, Result
 from benchmarks.gate.mock_provider import Answer, Call, MockProvider, TokenBucket
 from benchmarks.gate.pods import client, listen

@@ -7,8 +7,8 @@ from typing import Any
 
 from aiohttp import web
 
-from agentscaler.gate.standby_messages import IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, Report
 from agentscaler.sidecar.args import ADMIN_PORT
+from agentscaler_gate.standby_messages import IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, Report
 
 IDLE_SECONDS = 3600
 

@@ -17,7 +17,7 @@ from typing import Any, Self
 import requests
 import yaml
 
-from benchmarks.baseline import source_of
+from benchmarks.baseline import PACKAGES, source_of
 from benchmarks.scale.fleet import Agent, Use
 from benchmarks.scale.recording import record
 from benchmarks.scale.watch import Watch
@@ -88,7 +88,7 @@ class Stage:
         with ExitStack() as stack:
             directory = stack.enter_context(Workspace(None, "scale")).path
             source = source_of(self.baseline, directory / "baseline") if self.baseline else ROOT
-            self._python_path = f"{source}/operator:{source}/clients/python/src"
+            self._python_path = ":".join(f"{source}/{each}" for each in PACKAGES)
             stack.enter_context(self.cluster)
             for file in (source / "crds").glob("*.yaml"):
                 self.cluster.install_crd(yaml.safe_load(file.read_text()))

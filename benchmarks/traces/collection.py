@@ -13,7 +13,7 @@ from pathlib import Path
 
 import numpy as np
 
-from agentscaler.simulate.traces import suite
+from agentscaler_cli.simulate.traces import suite
 from benchmarks.traces import recorded, servegen, sessions, sources
 from benchmarks.traces.recorded import Rows
 

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import numpy as np
 
-from agentscaler.simulate.traces.table import Floats
+from agentscaler_cli.simulate.traces.table import Floats
 from benchmarks.traces.recorded import Rows
 
 WINDOW_SECONDS = 600

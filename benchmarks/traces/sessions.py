@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 import numpy as np
 
-from agentscaler.simulate.traces.table import Floats
+from agentscaler_cli.simulate.traces.table import Floats
 from benchmarks.traces.recorded import Rows
 from benchmarks.traces.servegen import DAY_SECONDS
 

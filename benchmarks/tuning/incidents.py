@@ -27,8 +27,8 @@ from pydantic.alias_generators import to_camel
 from yarl import URL
 
 from agentscaler.core.model.settings import Breaker
-from agentscaler.gate.serve import Options, serve
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.serve import Options, serve
+from agentscaler_gate.transport.address import Address
 from agentscaler_runtime import CircuitOpenError
 from agentscaler_runtime.breaker import CircuitBreaker
 from agentscaler_runtime.metrics import Metrics

@@ -6,12 +6,12 @@ from collections import deque
 from collections.abc import Mapping
 from typing import Any, Final
 
-from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
+from agentscaler_cli.common.manifest import policy_of
 
 INTERVAL_SECONDS: Final = 15
 LIMIT_BYTES: Final = 2**30

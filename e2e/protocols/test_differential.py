@@ -16,7 +16,7 @@ import pytest
 from aiohttp import ClientPayloadError, ClientSession, TCPConnector
 from yarl import URL
 
-from agentscaler.gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
+from agentscaler_gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
 from e2e.protocols.pod import Pod, pod
 from e2e.protocols.stacks import HERE, install_node_project, isolated, python_command
 from harness import tools

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientError, ClientSession, TCPConnector, web
 
-from agentscaler.gate.transport.http import end_to_end
+from agentscaler_gate.transport.http import end_to_end
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import Process, free_port
 from tests.support.gate.peers_stage import READY, eventually

@@ -91,7 +91,7 @@ def previous() -> Iterator[Path]:
     def one(*args: str) -> str:
         return git(*args).decode().strip()
 
-    shipped = ("--", "charts", "operator", "Dockerfile")
+    shipped = ("--", "charts", "operator", "gate", "cli", "Dockerfile")
     last = one("log", "-1", "--format=%H", *shipped)
     found = one("describe", "--tags", "--abbrev=0", "HEAD~1") or one("log", "-1", "--format=%H", f"{last}~1", *shipped)
     with checkout(found) as tree:

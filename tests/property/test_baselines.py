@@ -10,9 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.core.model.policy import ScalingRules
-from agentscaler.simulate.baselines.hpa import Controller, limited
-from agentscaler.simulate.baselines.hpa_rule import Usage, average_value_replicas, per_pod_replicas
-from agentscaler.simulate.baselines.kpa import Decider
+from agentscaler_cli.simulate.baselines.hpa import Controller, limited
+from agentscaler_cli.simulate.baselines.hpa_rule import Usage, average_value_replicas, per_pod_replicas
+from agentscaler_cli.simulate.baselines.kpa import Decider
 from tests.property.strategies import RULES
 from tests.support.effort import examples
 

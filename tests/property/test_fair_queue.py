@@ -9,7 +9,7 @@ from contextlib import suppress
 
 import pytest
 
-from agentscaler.gate.fair_queue import BATCH_RUNS, ONSET_SECONDS, REMOTE_BATCH_SECONDS, SPARE_SECONDS, STARVING_SECONDS
+from agentscaler_gate.fair_queue import BATCH_RUNS, ONSET_SECONDS, REMOTE_BATCH_SECONDS, SPARE_SECONDS, STARVING_SECONDS
 from agentscaler_runtime import RejectReason
 from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission

@@ -8,7 +8,7 @@ from itertools import pairwise
 
 import pytest
 
-from agentscaler.gate.inbound.nested import MAX_STALL_SECONDS, REJECT_SECONDS, Tracked
+from agentscaler_gate.inbound.nested import MAX_STALL_SECONDS, REJECT_SECONDS, Tracked
 from agentscaler_runtime import RejectReason
 from agentscaler_runtime.run_queue import Admission
 from tests.support.core.queue_world import Pod, Work, arrive, now, play, thinks, tree

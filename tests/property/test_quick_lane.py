@@ -8,7 +8,7 @@ import random
 
 import pytest
 
-from agentscaler.gate.fair_queue import FairQueue
+from agentscaler_gate.fair_queue import FairQueue
 from agentscaler_runtime import RejectedError
 from agentscaler_runtime.limiter import WorkerLimiter
 from agentscaler_runtime.metrics import Metrics

@@ -9,7 +9,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import TypeAdapter
 
-from agentscaler.cli.inspection.replay import parse, replayed
 from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
@@ -17,6 +16,7 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord, Records, from_json, to_json
+from agentscaler_cli.inspection.replay import parse, replayed
 from tests.property.strategies import stories
 from tests.support.effort import examples
 

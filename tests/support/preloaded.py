@@ -5,7 +5,16 @@ from importlib import import_module
 
 from tests.support.forked import end_with_parent
 
+PROGRAMS = (
+    "agentscaler.__main__",
+    "agentscaler.app",
+    "agentscaler_cli",
+    "agentscaler_gate.command",
+    "agentscaler_gate.serve",
+    "agentscaler_gate.standby.serve",
+)
+
 end_with_parent()
-for name in ("__main__", "process.app", "cli", "gate.command", "gate.serve", "gate.standby.serve"):
-    import_module(f"agentscaler.{name}")
+for name in PROGRAMS:
+    import_module(name)
 gc.freeze()  # a collection in a child would copy every page of these modules

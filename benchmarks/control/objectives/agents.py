@@ -10,8 +10,8 @@ from random import Random
 from agentscaler.api.spec import parse_spec
 from agentscaler.core.model.policy import Policy
 from agentscaler.policy.resolve import resolve
-from agentscaler.simulate.engine import state
-from agentscaler.simulate.engine.model import Z95, ServiceModel, StartUp, Variant, Workers
+from agentscaler_cli.simulate.engine import state
+from agentscaler_cli.simulate.engine.model import Z95, ServiceModel, StartUp, Variant, Workers
 from benchmarks.control.population import LONGEST, MAX_RATE, log_uniform
 from benchmarks.control.profiles import HOUR, Profile, steady
 from benchmarks.control.scenarios import AGENT, BASE_MB, LIMIT_MB, service

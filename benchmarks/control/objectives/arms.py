@@ -13,11 +13,11 @@ from statistics import fmean
 import numpy as np
 
 from agentscaler.core.model.settings import Breaker
-from agentscaler.simulate.engine import state
-from agentscaler.simulate.engine.scrape import View
-from agentscaler.simulate.engine.world import Orders
-from agentscaler.simulate.policies import Policy, Static, traits
-from agentscaler.simulate.run import play, prepare
+from agentscaler_cli.simulate.engine import state
+from agentscaler_cli.simulate.engine.scrape import View
+from agentscaler_cli.simulate.engine.world import Orders
+from agentscaler_cli.simulate.policies import Policy, Static, traits
+from agentscaler_cli.simulate.run import play, prepare
 from benchmarks.control import profiles
 from benchmarks.control.cells import CORE, PRODUCT, SIGNALS, cached, code_of
 from benchmarks.control.objectives import agents, clients, scalers, series

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 
 import numpy as np
 
-from agentscaler.simulate.engine import state
-from agentscaler.simulate.engine.state import Floats, State
-from agentscaler.simulate.engine.world import World
-from agentscaler.simulate.run import Timeline
+from agentscaler_cli.simulate.engine import state
+from agentscaler_cli.simulate.engine.state import Floats, State
+from agentscaler_cli.simulate.engine.world import World
+from agentscaler_cli.simulate.run import Timeline
 from benchmarks.control.objectives.agents import ERROR_RATIO, QUANTILE
 
 PERIOD_SECONDS = 300

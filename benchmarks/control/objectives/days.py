@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from functools import partial
 
-from agentscaler.simulate.baselines.hpa import Hpa
-from agentscaler.simulate.engine.model import Outage, Slowdown
+from agentscaler_cli.simulate.baselines.hpa import Hpa
+from agentscaler_cli.simulate.engine.model import Outage, Slowdown
 from benchmarks.control.objectives.agents import MAX_REPLICAS, PlainAgent
 from benchmarks.control.objectives.arms import Figures, cell, operated
 from benchmarks.control.profiles import HOUR, Points, steady

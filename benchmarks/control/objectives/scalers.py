@@ -20,14 +20,14 @@ from agentscaler.signals.query.item import quantile_row, window_row
 from agentscaler.signals.query.plan import plan
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.signals.query.templates import REQUEST_RATES
-from agentscaler.simulate.baselines.hpa import SYNC_SECONDS, Controller
-from agentscaler.simulate.baselines.hpa_rule import combined, value_replicas
-from agentscaler.simulate.engine import state
-from agentscaler.simulate.engine.model import MEGABYTE
-from agentscaler.simulate.engine.scrape import View, histogram_quantile
-from agentscaler.simulate.engine.state import Floats
-from agentscaler.simulate.engine.world import Orders
-from agentscaler.simulate.product import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
+from agentscaler_cli.simulate.baselines.hpa import SYNC_SECONDS, Controller
+from agentscaler_cli.simulate.baselines.hpa_rule import combined, value_replicas
+from agentscaler_cli.simulate.engine import state
+from agentscaler_cli.simulate.engine.model import MEGABYTE
+from agentscaler_cli.simulate.engine.scrape import View, histogram_quantile
+from agentscaler_cli.simulate.engine.state import Floats
+from agentscaler_cli.simulate.engine.world import Orders
+from agentscaler_cli.simulate.product import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
 from benchmarks.control.objectives.agents import BUCKETS, ERROR_RATIO, MAX_REPLICAS, MEMORY_RATIO, QUANTILE, PlainAgent
 from benchmarks.control.objectives.series import PodSeries
 from benchmarks.control.scenarios import LIMIT_MB

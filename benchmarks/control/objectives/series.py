@@ -11,10 +11,10 @@ from statistics import fmean
 import numpy as np
 
 from agentscaler.signals.query.templates import LOST_AFTER_SECONDS
-from agentscaler.simulate.engine import state
-from agentscaler.simulate.engine.scrape import COUNTERS, EXTRAPOLATED, HISTOGRAMS, SAME_TIME_SECONDS, View
-from agentscaler.simulate.engine.state import Floats
-from agentscaler.simulate.engine.targets import SCRAPE_TIMEOUT_SECONDS, PodSample
+from agentscaler_cli.simulate.engine import state
+from agentscaler_cli.simulate.engine.scrape import COUNTERS, EXTRAPOLATED, HISTOGRAMS, SAME_TIME_SECONDS, View
+from agentscaler_cli.simulate.engine.state import Floats
+from agentscaler_cli.simulate.engine.targets import SCRAPE_TIMEOUT_SECONDS, PodSample
 from benchmarks.control.objectives.agents import PlainAgent
 
 SCRAPE_MEDIAN_SECONDS = 0.005

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from agentscaler.controller.status.facts import DeliveryState, Inputs, Outcome
 from agentscaler.controller.tracked_object import Resting, TrackedObject, WorkItem
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core import rest as core
 from agentscaler.core.model import values
-from agentscaler.status.facts import DeliveryState, Inputs, Outcome
 
 READ_SECONDS: Final = 60.0
 """Time between two reads for a service that is asleep. It equals the age at which its neighbors are read again."""

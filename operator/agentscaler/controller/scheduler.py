@@ -9,10 +9,10 @@ from typing import Final
 
 from agentscaler.controller import tick_schedule
 from agentscaler.controller.due_queue import DueQueue
+from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
-from agentscaler.status.facts import Inputs, Outcome
 
 FOLLOW_SECONDS: Final = 180.0
 """A change in progress is checked in every pass for this long, and then at the object's own interval."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from dataclasses import dataclass, field
 
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.controller.tick_schedule import Due
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
@@ -16,7 +17,6 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.mapping import FoundMetrics
 from agentscaler.policy.resolve import Resolved
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler.status.facts import Inputs
 
 
 @dataclass(slots=True)

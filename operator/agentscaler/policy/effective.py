@@ -10,8 +10,8 @@ from agentscaler.api.gate import IDLE_SECONDS, Gate
 from agentscaler.api.quantity import format_size, parse_size, parse_tolerance
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.frameworks.adapter import Adapter
-from agentscaler.gate import defaults
 from agentscaler.policy import choices
+from agentscaler_gate import defaults
 
 _NOT_SHOWN: Final = {"template", "scale_target_ref", "gate", "replicas", "paused", "delivery"}
 """Fields that have no defaults here, or that the status shows in another form."""

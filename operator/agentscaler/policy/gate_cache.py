@@ -8,7 +8,7 @@ from agentscaler.api.gate import Gate
 from agentscaler.api.quantity import parse_size
 from agentscaler.api.tuning import Cache, Tuning
 from agentscaler.frameworks.defaults import SpecDefaults
-from agentscaler.gate.cache_size import DEFAULT_LIMIT_BYTES, max_cache_bytes
+from agentscaler_gate.cache_size import DEFAULT_LIMIT_BYTES, max_cache_bytes
 
 _DEFAULT_MIN_BYTES: Final = 8 * 2**20
 _DEFAULT_MAX_BYTES: Final = 2**30

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field, fields, replace
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
-from agentscaler.gate import defaults
+from agentscaler_gate import defaults
 
 LISTEN_PORT: Final = 15_080
 EGRESS_PORT: Final = 15_081

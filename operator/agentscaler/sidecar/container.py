@@ -25,8 +25,6 @@ from typing import Any, Final
 
 from agentscaler.api.gate import Gate
 from agentscaler.api.quantity import format_size
-from agentscaler.gate.cache_size import MIN_LIMIT_BYTES
-from agentscaler.gate.defaults import AGENT_IPS_VARIABLE, DRAIN_SECONDS, PROXIES_VARIABLE, TERMINATION_LOG
 from agentscaler.policy.gate_cache import memory_limit_bytes
 from agentscaler.sidecar.args import ADMIN, ADMIN_PORT, AGENT_PORT, DRAIN_COMMAND, EGRESS_PORT, LISTEN_PORT, GateArgs
 from agentscaler.sidecar.egress import Egress, EgressError, route_through_gate
@@ -36,6 +34,8 @@ from agentscaler.sidecar.peers import service_name
 from agentscaler.sidecar.resources import default_resources
 from agentscaler.sidecar.running import CONTAINER, args_of, sidecar_of
 from agentscaler.sidecar.sleep_hook import sleep_seconds
+from agentscaler_gate.cache_size import MIN_LIMIT_BYTES
+from agentscaler_gate.defaults import AGENT_IPS_VARIABLE, DRAIN_SECONDS, PROXIES_VARIABLE, TERMINATION_LOG
 
 ADMIN_PORT_NAME: Final = "agentscaler"
 

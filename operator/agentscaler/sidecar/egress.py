@@ -12,9 +12,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
-from agentscaler.gate.agent_proxy import LISTS, PLAIN_PROXIES, PROXIES, UNCHANGED_VARIABLE, exempt_localhost
 from agentscaler.sidecar.args import EGRESS_PORT, NO_ARGS, GateArgs
 from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps, copies, inherited
+from agentscaler_gate.agent_proxy import LISTS, PLAIN_PROXIES, PROXIES, UNCHANGED_VARIABLE, exempt_localhost
 
 Body = dict[str, Any]
 

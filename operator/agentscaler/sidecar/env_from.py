@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from agentscaler.api.gate import Gate
 from agentscaler.files.manifest_objects import Body, at
-from agentscaler.gate.agent_proxy import copy_name
+from agentscaler_gate.agent_proxy import copy_name
 
 ConfigMaps = Mapping[str, Mapping[str, Any]]
 """The `data` of ConfigMaps, by their names."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from agentscaler.gate.defaults import SERVICE_VARIABLE
+from agentscaler_gate.defaults import SERVICE_VARIABLE
 
 _NAMESPACE: Final = "AGENTSCALER_POD_NAMESPACE"
 

@@ -9,7 +9,7 @@ from kubernetes.utils.quantity import parse_quantity
 
 from agentscaler.api.platform import Platform
 from agentscaler.api.quantity import format_size
-from agentscaler.gate.cache_size import DEFAULT_LIMIT_BYTES
+from agentscaler_gate.cache_size import DEFAULT_LIMIT_BYTES
 
 _CACHE_MEMORY: Final = ("160Mi", format_size(DEFAULT_LIMIT_BYTES))
 """The memory request and limit of a gate with a cache. The request covers a full cache."""

@@ -13,7 +13,7 @@ from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.connection import load_configuration
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.client.permissions import LEASE_RULE, RULES, missing
-from agentscaler.process.operator_settings import MAX_SHARDS
+from agentscaler.operator_settings import MAX_SHARDS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.chart.helm import RELEASE, Helm, Json, kinds

@@ -13,7 +13,7 @@ from agentscaler import __version__
 from agentscaler.api import crd
 from agentscaler.kube.client.lease import shard_lease_names
 from agentscaler.kube.client.permissions import LEASE_RULE, RULES
-from agentscaler.process.operator_settings import MAX_SHARDS, load
+from agentscaler.operator_settings import MAX_SHARDS, load
 from agentscaler.signals.client.servers import Server
 from tests.support.chart.helm import CHART, RELEASE, VERSIONS, Helm, Json, kinds, of, operator_config
 from tests.support.docs_examples import EXAMPLES

@@ -9,7 +9,7 @@ import jsonschema
 import pytest
 import yaml
 
-from agentscaler.process.operator_settings import MAX_SHARDS, OperatorSettings
+from agentscaler.operator_settings import MAX_SHARDS, OperatorSettings
 from hack import chart_values
 from tests.support.chart.helm import CHART, LATEST_UNLESS_FULL, Helm, HelmError, Json
 

@@ -12,8 +12,8 @@ import pytest
 import yaml
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app
-from agentscaler.cli.simulation import backtest_history, backtest_run
+from agentscaler_cli import app
+from agentscaler_cli.simulation import backtest_history, backtest_run
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, STEP_SECONDS, Stage

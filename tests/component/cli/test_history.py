@@ -11,8 +11,8 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app
 from agentscaler.stored.decision_records import to_json
+from agentscaler_cli import app
 from harness.cluster import ControlPlane
 from tests.support.cli.invocation import PATH, create
 from tests.support.cli.records import record

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.gate.defaults import SERVICE_VARIABLE
-from agentscaler.gate.peers import protocol
-from agentscaler.gate.transport.http import SERVICE_HEADER
+from agentscaler_gate.defaults import SERVICE_VARIABLE
+from agentscaler_gate.peers import protocol
+from agentscaler_gate.transport.http import SERVICE_HEADER
 from tests.support.gate.peers_stage import stage  # noqa: F401 - a fixture
 from tests.support.gate.stage import until
 from tests.support.gate.standby_stage import Standby

@@ -9,8 +9,8 @@ import psutil
 import pytest
 from aiohttp import web
 
-from agentscaler.gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
-from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS
+from agentscaler_gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
+from agentscaler_gate.protocols.socket_activity import IDLE_SECONDS
 from tests.support.gate.peers_stage import READY, Pod, Stage, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]

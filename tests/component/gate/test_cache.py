@@ -14,11 +14,11 @@ import pytest
 from aiohttp import ClientError, ClientResponse, ClientSession, TCPConnector, web
 from aiohttp.test_utils import RawTestServer
 
-from agentscaler.gate.cache_size import reserved_bytes
-from agentscaler.gate.egress.cache.entry import RETRY_SECONDS, SETTLED_ANSWERS
-from agentscaler.gate.egress.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADER
-from agentscaler.gate.egress.cache.shared import MAX_RESPONSE_BYTES
-from agentscaler.gate.egress.cache.skipped import Skipped
+from agentscaler_gate.cache_size import reserved_bytes
+from agentscaler_gate.egress.cache.entry import RETRY_SECONDS, SETTLED_ANSWERS
+from agentscaler_gate.egress.cache.response_cache import IN_TRANSIT_BYTES, RESULT_HEADER
+from agentscaler_gate.egress.cache.shared import MAX_RESPONSE_BYTES
+from agentscaler_gate.egress.cache.skipped import Skipped
 from e2e.agents import chat
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, wait_until
 from tests.support import ROOT

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import ClientSession
 
-from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS
+from agentscaler_gate.protocols.socket_activity import IDLE_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import eventually
 from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client, metric, metrics, server

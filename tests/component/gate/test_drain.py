@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientError, ClientSession, TCPConnector, WSCloseCode, web
 
-from agentscaler.gate.long_polls import PER_ADDRESS
-from agentscaler.gate.work.tracker import QUIET_SECONDS
+from agentscaler_gate.long_polls import PER_ADDRESS
+from agentscaler_gate.work.tracker import QUIET_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.stage import Gate, Server, gate, http_client, metric, metrics, until  # noqa: F401 - fixtures

@@ -18,10 +18,10 @@ import pytest
 from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, WSMsgType, web
 from yarl import URL
 
-from agentscaler.gate.agent_proxy import REFUSAL
-from agentscaler.gate.defaults import TERMINATION_LOG
-from agentscaler.gate.egress.proxy import parse_providers
 from agentscaler.sidecar.container import _WAIT_FOR_GATE
+from agentscaler_gate.agent_proxy import REFUSAL
+from agentscaler_gate.defaults import TERMINATION_LOG
+from agentscaler_gate.egress.proxy import parse_providers
 from harness.environments import ensure
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.support import ROOT
@@ -455,7 +455,7 @@ def test_gate_does_not_start_if_the_agent_would_call_it_through_a_forward_proxy(
 
 def test_gate_that_refuses_in_a_pod_fails_its_hook_and_runs_until_it_is_stopped(tmp_path: Path) -> None:
     (log := tmp_path / "termination-log").touch()
-    code = f"from agentscaler.gate import command as c; c.TERMINATION_LOG = '{log}'; c._keep_agent_from_starting('Why')"
+    code = f"from agentscaler_gate import command as c; c.TERMINATION_LOG = '{log}'; c._keep_agent_from_starting('Why')"
     gate = Process([sys.executable, "-c", code], log=tmp_path / "gate.log", cwd=ROOT)
     gate.start()
     hook = [sys.executable, "-c", _WAIT_FOR_GATE.replace(TERMINATION_LOG, str(log)), f"127.0.0.1:{free_port()}"]

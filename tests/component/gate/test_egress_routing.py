@@ -14,9 +14,9 @@ import pytest
 from aiohttp import ClientResponse, web
 from yarl import URL
 
-from agentscaler.gate.egress.body import ALL_BODIES_BYTES, MAX_BODY_BYTES
-from agentscaler.gate.egress.hold import REFUSAL_SECONDS
-from agentscaler.gate.egress.upstream import forward_proxy
+from agentscaler_gate.egress.body import ALL_BODIES_BYTES, MAX_BODY_BYTES
+from agentscaler_gate.egress.hold import REFUSAL_SECONDS
+from agentscaler_gate.egress.upstream import forward_proxy
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import status, until_metrics
 from tests.support.gate.egress_stage import BREAKER, Stage, stage

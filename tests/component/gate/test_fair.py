@@ -7,7 +7,7 @@ import asyncio
 
 import pytest
 
-from agentscaler.gate.command import gate as command
+from agentscaler_gate.command import gate as command
 from tests.support.gate.peers_stage import MCP, Stage, eventually, stage  # noqa: F401
 from tests.support.gate.stage import always_runs, gate, http_client, metric, metrics, server  # noqa: F401
 from tests.support.gate.standby_stage import asleep, pod, standby  # noqa: F401

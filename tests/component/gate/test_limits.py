@@ -14,9 +14,9 @@ import pytest
 from aiohttp import ClientSession, web
 from yarl import URL
 
-from agentscaler.gate import serve
-from agentscaler.gate.listener_limits import INBOUND
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate import serve
+from agentscaler_gate.listener_limits import INBOUND
+from agentscaler_gate.transport.address import Address
 from agentscaler_runtime import Runs
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.support.agents.stage import until as until_true

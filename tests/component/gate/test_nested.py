@@ -13,10 +13,10 @@ import pytest
 from aiohttp import ClientSession, TCPConnector, web
 from yarl import URL
 
-from agentscaler.gate.inbound.nested import NestedRuns
-from agentscaler.gate.inbound.proxy import InboundProxy
-from agentscaler.gate.serve import Options, serve
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.inbound.nested import NestedRuns
+from agentscaler_gate.inbound.proxy import InboundProxy
+from agentscaler_gate.serve import Options, serve
+from agentscaler_gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
 from tests.support.gate.peers_stage import eventually
 from tests.support.gate.stage import Gate, Server, metric, metrics, until
@@ -102,8 +102,8 @@ async def test_an_extra_run_that_the_agent_refuses_is_not_sent_again(tmp_path, m
         async with session.post(f"http://{listen}/waits") as response:
             return response.status
 
-    monkeypatch.setattr("agentscaler.gate.serve.NestedRuns", nested_runs)
-    monkeypatch.setattr("agentscaler.gate.inbound.nested.TICK_SECONDS", 0.02)
+    monkeypatch.setattr("agentscaler_gate.serve.NestedRuns", nested_runs)
+    monkeypatch.setattr("agentscaler_gate.inbound.nested.TICK_SECONDS", 0.02)
     agent, port = Limited(), free_port()
     listen, admin = Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
     await agent.start(port)
@@ -137,8 +137,8 @@ async def test_the_timeout_of_an_extra_run_includes_its_wait_for_the_run_ahead(t
         async with session.post(f"http://{listen}/waits") as response:
             return response.status
 
-    monkeypatch.setattr("agentscaler.gate.serve.NestedRuns", nested_runs)
-    monkeypatch.setattr("agentscaler.gate.inbound.nested.TICK_SECONDS", 0.02)
+    monkeypatch.setattr("agentscaler_gate.serve.NestedRuns", nested_runs)
+    monkeypatch.setattr("agentscaler_gate.inbound.nested.TICK_SECONDS", 0.02)
     monkeypatch.setattr(
         InboundProxy, "_transfer_with_timeout", lambda *args: timeouts.append(args[-1]) or transfer(*args)
     )

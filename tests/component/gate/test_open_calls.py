@@ -8,8 +8,8 @@ import pytest
 from aiohttp import ClientSession
 from yarl import URL
 
-from agentscaler.gate.serve import Options, serve
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.serve import Options, serve
+from agentscaler_gate.transport.address import Address
 from agentscaler_runtime.open_calls import OpenCalls
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.support.gate.egress import Provider
@@ -26,7 +26,7 @@ async def test_calls_count_unless_the_model_server_is_in_the_pod(tmp_path, monke
             assert response.status == 200
 
     if is_remote:
-        monkeypatch.setattr("agentscaler.gate.serve.is_in_pod", lambda _: False)
+        monkeypatch.setattr("agentscaler_gate.serve.is_in_pod", lambda _: False)
     samples, sample = [], OpenCalls.sample
     monkeypatch.setattr("agentscaler_runtime.open_calls.WARM_UP_SECONDS", 0.0)
     monkeypatch.setattr(OpenCalls, "sample", lambda *args, **named: samples.append(sample(*args, **named)))

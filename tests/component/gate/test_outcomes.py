@@ -8,7 +8,7 @@ import asyncio
 import pytest
 from aiohttp import web
 
-from agentscaler.gate.peers.health import MAX_FAILURES
+from agentscaler_gate.peers.health import MAX_FAILURES
 from tests.support.gate.peers_stage import Stage, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]

@@ -11,10 +11,10 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import ClientError, web
 
-from agentscaler.gate.command import gate
-from agentscaler.gate.peers import protocol
-from agentscaler.gate.peers.health import MAX_FAILURES
-from agentscaler.gate.peers.protocol import Call
+from agentscaler_gate.command import gate
+from agentscaler_gate.peers import protocol
+from agentscaler_gate.peers.health import MAX_FAILURES
+from agentscaler_gate.peers.protocol import Call
 from tests.support.gate.peers_stage import READY, Stage, eventually, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]

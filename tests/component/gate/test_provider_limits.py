@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 from aiohttp import ClientConnectionError, ClientError, ClientSession, web
 
-from agentscaler.gate.command import gate as gate_command
+from agentscaler_gate.command import gate as gate_command
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import EgressGate, provider, status, well

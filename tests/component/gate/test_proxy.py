@@ -26,10 +26,10 @@ from aiohttp import (
 )
 from yarl import URL
 
-from agentscaler.gate.command import build_parser
-from agentscaler.gate.serve import Options, serve
-from agentscaler.gate.transport.address import Address
-from agentscaler.gate.transport.agent import CONNECT_WAIT_SECONDS
+from agentscaler_gate.command import build_parser
+from agentscaler_gate.serve import Options, serve
+from agentscaler_gate.transport.address import Address
+from agentscaler_gate.transport.agent import CONNECT_WAIT_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.stage import (  # noqa: F401
@@ -412,7 +412,7 @@ async def test_runs_wait_while_the_agent_is_restarted(gate: Gate, server: Server
 async def test_runs_wait_only_a_limited_time_for_an_unavailable_agent(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentscaler.gate.transport.agent.CONNECT_WAIT_SECONDS", 1.0)
+    monkeypatch.setattr("agentscaler_gate.transport.agent.CONNECT_WAIT_SECONDS", 1.0)
     unused_port, listen, admin = free_port(), Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
     gate = asyncio.create_task(
         serve(Options(URL(f"http://127.0.0.1:{unused_port}"), listen, admin, tmp_path, workers=1))

@@ -8,8 +8,8 @@ import asyncio
 import pytest
 from aiohttp import web
 
-from agentscaler.gate.inbound.upload import Upload
-from agentscaler.gate.peers.affinity import LOCAL_RUNS
+from agentscaler_gate.inbound.upload import Upload
+from agentscaler_gate.peers.affinity import LOCAL_RUNS
 from agentscaler_runtime.kinds import QUICK_SECONDS
 from agentscaler_runtime.limiter import WorkerLimiter
 from agentscaler_runtime.metrics import Metrics

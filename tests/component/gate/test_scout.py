@@ -10,7 +10,7 @@ from itertools import cycle, islice
 
 import pytest
 
-from agentscaler.gate.peers.scout import PAUSE_SECONDS
+from agentscaler_gate.peers.scout import PAUSE_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import MCP, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 

@@ -9,7 +9,7 @@ import signal
 
 import pytest
 
-from agentscaler.gate.peers.members import RESTART_SECONDS
+from agentscaler_gate.peers.members import RESTART_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import MCP, READY, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 

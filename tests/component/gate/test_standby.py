@@ -11,7 +11,7 @@ import pytest
 from aiohttp import ClientTimeout
 
 from agentscaler.controller.sleep import gate_client
-from agentscaler.gate.standby_messages import CHECK_HEADER, CHECK_METHOD, CHECK_PATH, DISMISS_PATH, UID_HEADER, Report
+from agentscaler_gate.standby_messages import CHECK_HEADER, CHECK_METHOD, CHECK_PATH, DISMISS_PATH, UID_HEADER, Report
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import MCP, READY, eventually, stage  # noqa: F401 - a fixture
 from tests.support.gate.stage import until

@@ -13,6 +13,7 @@ from agentscaler.controller.apply.calls_per_pod import calls_of_a_pod
 from agentscaler.controller.apply.disruption_protection import changes
 from agentscaler.controller.apply.settings_delivery import SettingsDelivery
 from agentscaler.controller.resolve import resolve_spec
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.controller.tracked_object import TrackedObject
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.state import ControllerState
@@ -29,7 +30,6 @@ from agentscaler.policy.resolve import resolve
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.query import external
 from agentscaler.signals.query.plan import plan
-from agentscaler.status.facts import Inputs
 from tests.support.api.corpus import owned
 from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, TARGET, Loop
 

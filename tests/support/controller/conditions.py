@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from agentscaler.api.conditions import Condition
+from agentscaler.controller.status import delivery
+from agentscaler.controller.status import gate as gate_status
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.store import project
-from agentscaler.status import delivery
-from agentscaler.status import gate as gate_status
 from tests.support.api.corpus import TARGET
 from tests.support.api.leaf_checks import case_of
 

@@ -10,11 +10,11 @@ from unittest.mock import patch
 from agentscaler.api.spec import parse_spec
 from agentscaler.controller.sleep.gate_client import Poll
 from agentscaler.core.model.observation import SignalName
-from agentscaler.gate.standby_messages import Report
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from agentscaler.kube.manifests.owned_objects import ASLEEP, deployment
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL
 from agentscaler.kube.watch.store import project
+from agentscaler_gate.standby_messages import Report
 from harness.administrator import is_true
 from harness.kubelet_status import STARTUP_ANNOTATION
 from tests.support.controller.stage import RATES, Stage

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from agentscaler.controller.status.facts import Delivered, DeliveryState, Inputs, Outcome
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.settings import Breaker, Cache, Settings
@@ -14,7 +15,6 @@ from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.store import project
 from agentscaler.policy.resolve import resolve
-from agentscaler.status.facts import Delivered, DeliveryState, Inputs, Outcome
 from agentscaler.stored import settings_file
 from tests.support.core.worlds import START, TARGET, observe
 

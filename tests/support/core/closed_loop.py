@@ -1,7 +1,7 @@
 """A closed loop around `decide`, one run at a time, with the defaults of a manifest.
 
 It models pods, a gate with its own queue in each pod, a Service that picks a pod at random, clients that time out,
-OOM kills and scrapes. It shares no code with `agentscaler.simulate`, and a test can change the agent while it runs.
+OOM kills and scrapes. It shares no code with `agentscaler_cli.simulate`, and a test can change the agent while it runs.
 """
 
 from __future__ import annotations
@@ -17,7 +17,6 @@ from statistics import fmean
 from typing import Any, NamedTuple
 
 from agentscaler.api.conditions import ConditionType
-from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, LEVELS, MAX_SPEED, Cohort, Level
 from agentscaler.core.model.decision import Decision
@@ -28,6 +27,7 @@ from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.sizing.replacement import pod_memory_lookback
+from agentscaler_cli.common.manifest import policy_of
 from agentscaler_runtime.cohorts import MAX_WAIT_SHARE
 from tests.support.effort import SEED
 

@@ -8,9 +8,9 @@ import random
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
-from agentscaler.gate.fair_queue import FairQueue
-from agentscaler.gate.inbound.nested import NestedRuns, Tracked
-from agentscaler.gate.transport.socket_diag import TcpSocket
+from agentscaler_gate.fair_queue import FairQueue
+from agentscaler_gate.inbound.nested import NestedRuns, Tracked
+from agentscaler_gate.transport.socket_diag import TcpSocket
 from agentscaler_runtime import RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission
 from benchmarks.gate.virtual_time import VirtualLoop

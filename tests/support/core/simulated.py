@@ -7,9 +7,9 @@ from typing import Any
 
 import numpy as np
 
-from agentscaler.simulate.engine.model import Variant
-from agentscaler.simulate.engine.workload import Outages, Workload
-from agentscaler.simulate.engine.world import World
+from agentscaler_cli.simulate.engine.model import Variant
+from agentscaler_cli.simulate.engine.workload import Outages, Workload
+from agentscaler_cli.simulate.engine.world import World
 
 ROOMY = Variant()
 

@@ -1,6 +1,6 @@
 """A closed loop for pods whose exporter sees a run only once it has a thread, as with gunicorn or a blocking call.
 
-Only a scrape on the agent's port shows the runs that wait. This model shares no code with `agentscaler.simulate`.
+Only a scrape on the agent's port shows the runs that wait. This model shares no code with `agentscaler_cli.simulate`.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from statistics import fmean
 from typing import NamedTuple
 
 from agentscaler.api.conditions import ConditionType
-from agentscaler.cli.common.manifest import policy_of
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Health, Observation, Signal
 from agentscaler.core.model.observation import SignalName as S
@@ -21,6 +20,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.signals.evaluation.cross_checks import withdraw_counters
 from agentscaler.signals.evaluation.derived import running_work
+from agentscaler_cli.common.manifest import policy_of
 from tests.support.effort import SEED
 
 EPOCH = 1_800_000_000.0

@@ -36,8 +36,8 @@ class Stage:
 
     async def start(self, answer, workers=64, work=None, **options):
         """Without `answer`, the provider drops connection attempts. `work` replaces the call of a run."""
-        from agentscaler.gate.serve import Options, serve  # noqa: PLC0415 (modules bind the clock when imported)
-        from agentscaler.gate.transport.address import Address  # noqa: PLC0415
+        from agentscaler_gate.serve import Options, serve  # noqa: PLC0415 (modules bind the clock when imported)
+        from agentscaler_gate.transport.address import Address  # noqa: PLC0415
 
         async def provider(request):
             prompt = (await request.json())["prompt"]
@@ -409,7 +409,7 @@ async def uncounted_retries(stage):
 async def play(scene):
     """Return what a scene observed, and the log of its holds."""
     random.seed(0)
-    logger, lines = logging.getLogger("agentscaler.gate.egress.hold_end"), BufferingHandler(10_000)
+    logger, lines = logging.getLogger("agentscaler_gate.egress.hold_end"), BufferingHandler(10_000)
     logger.setLevel(logging.INFO)
     logger.handlers = [lines]
     async with AsyncExitStack() as stack:

@@ -6,11 +6,11 @@ from collections.abc import AsyncIterator
 
 import pytest
 
-from agentscaler.gate.peers.members import Members, Peer
-from agentscaler.gate.peers.protocol import Reply
-from agentscaler.gate.peers.sessions import MCP_HEADER, Session, Sessions
-from agentscaler.gate.peers.tasks import Tasks
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.peers.members import Members, Peer
+from agentscaler_gate.peers.protocol import Reply
+from agentscaler_gate.peers.sessions import MCP_HEADER, Session, Sessions
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_gate.transport.address import Address
 
 A, B = Address("10.0.0.1", 80), Address("10.0.0.2", 80)
 

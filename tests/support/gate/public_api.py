@@ -9,8 +9,8 @@ from unittest.mock import patch
 from aiohttp.test_utils import RawTestServer
 from yarl import URL
 
-from agentscaler.gate.egress.proxy import PROVIDERS, EgressProxy, parse_providers
-from agentscaler.gate.work.tracker import Work
+from agentscaler_gate.egress.proxy import PROVIDERS, EgressProxy, parse_providers
+from agentscaler_gate.work.tracker import Work
 from agentscaler_runtime import Runtime
 
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from itertools import count
 from random import Random
 
-from agentscaler.gate.inbound.refusals import Refusals
+from agentscaler_gate.inbound.refusals import Refusals
 
 Policy = Callable[["World"], bool]
 """Returns whether the agent accepts a run now."""

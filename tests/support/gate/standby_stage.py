@@ -8,9 +8,9 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.gate.defaults import PODS_VARIABLE, UID_VARIABLE
-from agentscaler.gate.standby_messages import Backends, Report
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.defaults import PODS_VARIABLE, UID_VARIABLE
+from agentscaler_gate.standby_messages import Backends, Report
+from agentscaler_gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 from tests.support import ROOT
 from tests.support.forked import ForkedProcess

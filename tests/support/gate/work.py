@@ -7,9 +7,9 @@ from contextlib import ExitStack
 
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.inbound.progress import Progress
-from agentscaler.gate.protocols.sse_sessions import SseSession
-from agentscaler.gate.work.tracker import Work
+from agentscaler_gate.inbound.progress import Progress
+from agentscaler_gate.protocols.sse_sessions import SseSession
+from agentscaler_gate.work.tracker import Work
 from agentscaler_runtime.json_rpc import Message
 
 

@@ -4,8 +4,8 @@ from typing import Any
 
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app
 from agentscaler.files.yaml_files import documents, objects_in
+from agentscaler_cli import app
 
 WEB = ("--deployment=web",)
 

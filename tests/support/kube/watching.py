@@ -13,8 +13,8 @@ from typing import Any
 
 import yaml
 
+from agentscaler.kopf_watch import Watch
 from agentscaler.kube.client.api import KubeApi
-from agentscaler.kube.watch.kopf_watch import Watch
 from agentscaler.kube.watch.store import Store
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port

@@ -11,9 +11,9 @@ from xml.etree import ElementTree as ET
 import numpy as np
 import pytest
 
-from agentscaler.simulate.policies import Static
-from agentscaler.simulate.run import simulate
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.policies import Static
+from agentscaler_cli.simulate.run import simulate
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control import bars, cells, plot, scenario_report, table
 from benchmarks.control.bars import Bar
 from benchmarks.control.bench import Only

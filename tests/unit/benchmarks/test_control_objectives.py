@@ -12,8 +12,8 @@ import pytest
 
 from agentscaler.core.model.observation import Health, Observation
 from agentscaler.core.model.observation import SignalName as S
-from agentscaler.simulate.engine.targets import SCRAPE_TIMEOUT_SECONDS
-from agentscaler.simulate.run import play, prepare
+from agentscaler_cli.simulate.engine.targets import SCRAPE_TIMEOUT_SECONDS
+from agentscaler_cli.simulate.run import play, prepare
 from benchmarks.control import __main__ as control
 from benchmarks.control.cells import PRODUCT
 from benchmarks.control.objectives import report

@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from agentscaler.simulate.engine.model import Routing
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.engine.model import Routing
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control import __main__ as control
 from benchmarks.control import burst, contest_report, exercises, mechanisms
 from benchmarks.control.ablations import Ablation

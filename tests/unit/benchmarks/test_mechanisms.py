@@ -9,9 +9,9 @@ import pytest
 
 from agentscaler.core.estimators.slo import objectives
 from agentscaler.core.sizing import replicas
-from agentscaler.simulate.engine.model import Routing, Variant
-from agentscaler.simulate.run import prepare, simulate
-from agentscaler.simulate.score import Row
+from agentscaler_cli.simulate.engine.model import Routing, Variant
+from agentscaler_cli.simulate.run import prepare, simulate
+from agentscaler_cli.simulate.score import Row
 from benchmarks.control import mechanisms
 from benchmarks.control.ablations import ABLATIONS, Ablation
 from benchmarks.control.effects import Verdict, differences, verdict

@@ -16,7 +16,7 @@ from threading import Thread
 
 import pytest
 
-from agentscaler.simulate.traces import suite
+from agentscaler_cli.simulate.traces import suite
 from benchmarks.control import __main__ as control
 from benchmarks.control import data, loads, mechanisms
 from benchmarks.traces import __main__ as command

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from agentscaler.cli.inspection.explain import explained, from_status
-from agentscaler.cli.inspection.objectives import objective_rows
+from agentscaler_cli.inspection.explain import explained, from_status
+from agentscaler_cli.inspection.objectives import objective_rows
 from tests.support.cli.output import NOW, printed
 
 MESSAGE = "latency is missed. More pods did not help.\nerrorRate has no data. Map [counters]."

@@ -17,9 +17,9 @@ import yaml
 from aiohttp import WSMsgType, web
 from typer.testing import CliRunner
 
-from agentscaler.cli import app
-from agentscaler.cli.common.cluster import Cluster
-from agentscaler.cli.common.operator_records import DEFAULT_SERVICE, records
+from agentscaler_cli import app
+from agentscaler_cli.common.cluster import Cluster
+from agentscaler_cli.common.operator_records import DEFAULT_SERVICE, records
 
 RECORD = {"decision": {"current": 1, "settings": 2}}
 

@@ -12,11 +12,6 @@ import yaml
 from typer.testing import CliRunner
 
 from agentscaler.api import crd
-from agentscaler.cli import app
-from agentscaler.cli.inspection.explain import explained, from_record, from_status
-from agentscaler.cli.inspection.explain_capacity import capacity_rows
-from agentscaler.cli.inspection.pod_size import TITLE
-from agentscaler.cli.inspection.status import row, signal_table, stalled_lines, table
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.decision import Decision
@@ -27,6 +22,11 @@ from agentscaler.core.model.state import Capacity, ControllerState, Curve, Footp
 from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_state
 from agentscaler.stored.decision_records import DecisionRecord, to_json
+from agentscaler_cli import app
+from agentscaler_cli.inspection.explain import explained, from_record, from_status
+from agentscaler_cli.inspection.explain_capacity import capacity_rows
+from agentscaler_cli.inspection.pod_size import TITLE
+from agentscaler_cli.inspection.status import row, signal_table, stalled_lines, table
 from tests.support import DATA
 from tests.support.cli.output import BODY, NOW, printed
 from tests.support.core.worlds import PROVEN

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner, Result
 
-from agentscaler.cli import app
 from agentscaler.stored.decision_records import Records, to_json
 from agentscaler.telemetry.logs import JsonFormatter
+from agentscaler_cli import app
 from tests.support import DATA
 from tests.support.cli.records import record
 from tests.support.core.worlds import START

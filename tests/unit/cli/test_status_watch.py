@@ -5,8 +5,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from agentscaler.cli.common.cluster import CliError
-from agentscaler.cli.inspection.status_watch import frame, rendered, watch
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Policy
@@ -14,6 +12,8 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord
 from agentscaler.telemetry.overview import Overview, of_record, of_status
+from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.inspection.status_watch import frame, rendered, watch
 from tests.support.cli.output import BODY, NOW, printed
 from tests.support.core.worlds import PROVEN
 

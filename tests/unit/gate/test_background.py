@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
-from agentscaler.gate.work.background import PEAK_SECONDS
+from agentscaler_gate.work.background import PEAK_SECONDS
 from tests.support.gate.work import Pod
 
 

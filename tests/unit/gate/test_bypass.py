@@ -12,9 +12,9 @@ import pytest
 from prometheus_client import CollectorRegistry
 from yarl import URL
 
-from agentscaler.gate.inbound import bypass
-from agentscaler.gate.inbound.bypass import TABLES, foreign, is_long_request, through_linkerd
-from agentscaler.gate.transport.socket_diag import State, TcpSocket, tcp_sockets
+from agentscaler_gate.inbound import bypass
+from agentscaler_gate.inbound.bypass import TABLES, foreign, is_long_request, through_linkerd
+from agentscaler_gate.transport.socket_diag import State, TcpSocket, tcp_sockets
 from harness.process import wait_until
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"

@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 from multidict import CIMultiDict
 
-from agentscaler.gate.egress.body import BufferPool
-from agentscaler.gate.egress.cache import shared
-from agentscaler.gate.egress.cache.answer import judge_embeddings, judge_generation
-from agentscaler.gate.egress.cache.directives import Directives, Freshness
-from agentscaler.gate.egress.cache.entry import RETRY_SECONDS, SETTLED_ANSWERS, Entry
-from agentscaler.gate.egress.cache.json_members import members
-from agentscaler.gate.egress.cache.request import Scope, asks_for_json, cache_key, objection
-from agentscaler.gate.egress.cache.skipped import Skipped
+from agentscaler_gate.egress.body import BufferPool
+from agentscaler_gate.egress.cache import shared
+from agentscaler_gate.egress.cache.answer import judge_embeddings, judge_generation
+from agentscaler_gate.egress.cache.directives import Directives, Freshness
+from agentscaler_gate.egress.cache.entry import RETRY_SECONDS, SETTLED_ANSWERS, Entry
+from agentscaler_gate.egress.cache.json_members import members
+from agentscaler_gate.egress.cache.request import Scope, asks_for_json, cache_key, objection
+from agentscaler_gate.egress.cache.skipped import Skipped
 from agentscaler_runtime.target import Target
 
 COLD = {"temperature": 0}

@@ -7,7 +7,7 @@ import time
 
 import pytest
 
-from agentscaler.gate.egress.call_timeout import FIRST_ATTEMPT_SECONDS, HOLD_SECONDS, MAX_HOLD_HEADER, CallTimeout
+from agentscaler_gate.egress.call_timeout import FIRST_ATTEMPT_SECONDS, HOLD_SECONDS, MAX_HOLD_HEADER, CallTimeout
 
 
 @pytest.mark.parametrize(

@@ -12,16 +12,16 @@ from typing import cast
 import pytest
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.peers.early_offers import DECLINED_SECONDS, EarlyOffers
-from agentscaler.gate.peers.health import MAX_FAILURES
-from agentscaler.gate.peers.link import Link
-from agentscaler.gate.peers.members import Members, Peer
-from agentscaler.gate.peers.metrics import PeerMetrics
-from agentscaler.gate.peers.offers import MAX_PAUSE_SECONDS, PEERS_PER_ROUND, Offers
-from agentscaler.gate.peers.protocol import Call, Reply
-from agentscaler.gate.peers.scout import PAUSE_SECONDS, Scout
-from agentscaler.gate.peers.tasks import Tasks
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.peers.early_offers import DECLINED_SECONDS, EarlyOffers
+from agentscaler_gate.peers.health import MAX_FAILURES
+from agentscaler_gate.peers.link import Link
+from agentscaler_gate.peers.members import Members, Peer
+from agentscaler_gate.peers.metrics import PeerMetrics
+from agentscaler_gate.peers.offers import MAX_PAUSE_SECONDS, PEERS_PER_ROUND, Offers
+from agentscaler_gate.peers.protocol import Call, Reply
+from agentscaler_gate.peers.scout import PAUSE_SECONDS, Scout
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_gate.transport.address import Address
 from agentscaler_runtime import Runtime, Settings, WorkerSettings
 from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission

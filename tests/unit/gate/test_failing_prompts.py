@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler.gate.egress.failing_prompts import MAX_SERVER_ERRORS, FailingPrompts
+from agentscaler_gate.egress.failing_prompts import MAX_SERVER_ERRORS, FailingPrompts
 
 
 def test_successive_failures_use_up_the_attempts():

@@ -11,15 +11,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.egress.provider_error import ResponseStart
-from agentscaler.gate.egress.token_usage import TokenUsage
-from agentscaler.gate.inbound.progress import Progress
-from agentscaler.gate.protocols import jobs
-from agentscaler.gate.protocols.events import Event, Events
-from agentscaler.gate.protocols.frames import Frames
-from agentscaler.gate.protocols.sse_sessions import SseSession, response_in
-from agentscaler.gate.transport.address import Address
-from agentscaler.gate.work.tracker import Work
+from agentscaler_gate.egress.provider_error import ResponseStart
+from agentscaler_gate.egress.token_usage import TokenUsage
+from agentscaler_gate.inbound.progress import Progress
+from agentscaler_gate.protocols import jobs
+from agentscaler_gate.protocols.events import Event, Events
+from agentscaler_gate.protocols.frames import Frames
+from agentscaler_gate.protocols.sse_sessions import SseSession, response_in
+from agentscaler_gate.transport.address import Address
+from agentscaler_gate.work.tracker import Work
 from agentscaler_runtime import json_rpc
 from agentscaler_runtime.target import Target
 

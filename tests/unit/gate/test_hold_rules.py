@@ -7,10 +7,10 @@ from itertools import pairwise
 
 import pytest
 
-from agentscaler.gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailures
-from agentscaler.gate.egress.rate_limit import BLOCKED_SECONDS, PROMPT_SECONDS, RateLimits
-from agentscaler.gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
-from agentscaler.gate.provider_wait import (
+from agentscaler_gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailures
+from agentscaler_gate.egress.rate_limit import BLOCKED_SECONDS, PROMPT_SECONDS, RateLimits
+from agentscaler_gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
+from agentscaler_gate.provider_wait import (
     CROWDED_START_EVERY_SECONDS,
     FREE_SECONDS,
     RAMP_RUNS_PER_SECOND,
@@ -19,7 +19,7 @@ from agentscaler.gate.provider_wait import (
     START_EVERY_SECONDS,
     ProviderWait,
 )
-from agentscaler.gate.work.patience import Patience
+from agentscaler_gate.work.patience import Patience
 from agentscaler_runtime import CircuitOpenError, RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission
 from agentscaler_runtime.target import Operation, Target

@@ -8,7 +8,8 @@ import sys
 
 import pytest
 
-from benchmarks.gate.pods import PACKAGES, ROOT
+from benchmarks.baseline import PACKAGES
+from benchmarks.gate.pods import ROOT
 
 pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("gates")]  # one worker runs the scenes
 

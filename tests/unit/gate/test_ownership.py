@@ -8,17 +8,17 @@ import pytest
 from multidict import CIMultiDict
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.peers import discovery, journal, locator
-from agentscaler.gate.peers.affinity import STATE_SECONDS, Affinity
-from agentscaler.gate.peers.discovery import Discovery
-from agentscaler.gate.peers.health import EJECTION_SECONDS, MAX_FAILURES, Health, is_success
-from agentscaler.gate.peers.journal import Journal
-from agentscaler.gate.peers.locator import Locator, OwnerSilentError
-from agentscaler.gate.peers.members import LOST_SECONDS, RESTART_SECONDS, Failure, Members
-from agentscaler.gate.peers.protocol import PEERS, Reply
-from agentscaler.gate.peers.sessions import Sessions, handle_key
-from agentscaler.gate.protocols import handles
-from agentscaler.gate.transport.address import Address
+from agentscaler_gate.peers import discovery, journal, locator
+from agentscaler_gate.peers.affinity import STATE_SECONDS, Affinity
+from agentscaler_gate.peers.discovery import Discovery
+from agentscaler_gate.peers.health import EJECTION_SECONDS, MAX_FAILURES, Health, is_success
+from agentscaler_gate.peers.journal import Journal
+from agentscaler_gate.peers.locator import Locator, OwnerSilentError
+from agentscaler_gate.peers.members import LOST_SECONDS, RESTART_SECONDS, Failure, Members
+from agentscaler_gate.peers.protocol import PEERS, Reply
+from agentscaler_gate.peers.sessions import Sessions, handle_key
+from agentscaler_gate.protocols import handles
+from agentscaler_gate.transport.address import Address
 from agentscaler_runtime.json_rpc import Message, read_messages
 from clients.python.tests.support import until
 from tests.support.gate.peer_states import A, B, create, ready, tasks
@@ -162,7 +162,7 @@ async def test_a_confirmed_owner_comes_before_an_unconfirmed_one(tasks):
 def test_the_journal_stays_bounded_and_skips_damage(tmp_path, monkeypatch):
     monkeypatch.setattr(journal, "MAX_LINES", 8)
     monkeypatch.setattr(journal, "KEPT_LINES", 4)
-    monkeypatch.setattr("agentscaler.gate.peers.sessions.MAX_LIVE", 3)
+    monkeypatch.setattr("agentscaler_gate.peers.sessions.MAX_LIVE", 3)
     sessions = table(tmp_path)
     created = [create(sessions, str(number)) for number in range(50)]
     [path] = tmp_path.iterdir()

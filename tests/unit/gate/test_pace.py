@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.gate.peers.pace import Pace
+from agentscaler_gate.peers.pace import Pace
 
 
 class Pod(Pace):

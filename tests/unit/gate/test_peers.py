@@ -11,22 +11,22 @@ import pytest
 from multidict import CIMultiDict
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.fair_queue import FairQueue
-from agentscaler.gate.peers import discovery, sessions
-from agentscaler.gate.peers.discovery import Discovery
-from agentscaler.gate.peers.drain import Obligations
-from agentscaler.gate.peers.link import Link
-from agentscaler.gate.peers.locator import place
-from agentscaler.gate.peers.members import RESTART_SECONDS, UNLISTED_SECONDS, Failure, Members, Peer
-from agentscaler.gate.peers.metrics import PeerMetrics
-from agentscaler.gate.peers.offers import PEERS_PER_ROUND, Offers
-from agentscaler.gate.peers.protocol import WAITED, Call, Forwarded, Offer, Reply
-from agentscaler.gate.peers.readiness import FAILURE_SECONDS, Readiness, is_probe
-from agentscaler.gate.peers.reservations import Reservations
-from agentscaler.gate.peers.sessions import MCP_HEADER, Session, Sessions
-from agentscaler.gate.peers.tasks import Tasks
-from agentscaler.gate.transport.address import Address
-from agentscaler.gate.work.tracker import QUIET_SECONDS
+from agentscaler_gate.fair_queue import FairQueue
+from agentscaler_gate.peers import discovery, sessions
+from agentscaler_gate.peers.discovery import Discovery
+from agentscaler_gate.peers.drain import Obligations
+from agentscaler_gate.peers.link import Link
+from agentscaler_gate.peers.locator import place
+from agentscaler_gate.peers.members import RESTART_SECONDS, UNLISTED_SECONDS, Failure, Members, Peer
+from agentscaler_gate.peers.metrics import PeerMetrics
+from agentscaler_gate.peers.offers import PEERS_PER_ROUND, Offers
+from agentscaler_gate.peers.protocol import WAITED, Call, Forwarded, Offer, Reply
+from agentscaler_gate.peers.readiness import FAILURE_SECONDS, Readiness, is_probe
+from agentscaler_gate.peers.reservations import Reservations
+from agentscaler_gate.peers.sessions import MCP_HEADER, Session, Sessions
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_gate.transport.address import Address
+from agentscaler_gate.work.tracker import QUIET_SECONDS
 from agentscaler_runtime import Metrics, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.limiter import HandedOverError, WorkerLimiter

@@ -12,9 +12,9 @@ import aiohttp
 import pytest
 from aiohttp import http_writer, web
 
-from agentscaler import gate
+import agentscaler_gate
 
-GATE = Path(gate.__file__).parent
+GATE = Path(agentscaler_gate.__file__).parent
 PRIVATE_NAMES = {
     aiohttp.TCPConnector: "_factory",
     aiohttp.ClientSession: "_retry_connection",
@@ -46,7 +46,7 @@ def defined_by(owner):
 
 def used_in(path):
     """Return the private names that a module uses on other objects, or inherits from aiohttp."""
-    name = ".".join(("agentscaler.gate", *path.relative_to(GATE).with_suffix("").parts)).removesuffix(".__init__")
+    name = ".".join(("agentscaler_gate", *path.relative_to(GATE).with_suffix("").parts)).removesuffix(".__init__")
     tree, found = ast.parse(path.read_text()), set()
     for node in ast.walk(tree):
         if isinstance(node, ast.Attribute) and getattr(node.value, "id", None) not in ("self", "cls"):

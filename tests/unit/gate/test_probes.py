@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.inbound.probes import RECENT_PROBES, Probes
+from agentscaler_gate.inbound.probes import RECENT_PROBES, Probes
 from clients.python.tests.support import Clock
 
 FAST = (0.002, 200)

@@ -5,9 +5,9 @@ from contextlib import contextmanager
 
 import pytest
 
-from agentscaler.gate.egress.provider_error import ResponseStart
-from agentscaler.gate.egress.socket_responses import SocketResponses
-from agentscaler.gate.egress.token_usage import RealtimeUsage, TokenLedger, TokenUsage
+from agentscaler_gate.egress.provider_error import ResponseStart
+from agentscaler_gate.egress.socket_responses import SocketResponses
+from agentscaler_gate.egress.token_usage import RealtimeUsage, TokenLedger, TokenUsage
 from agentscaler_runtime.upstream import is_out_of_quota
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.gate.protocols.quiet import Quiet, QuietRequests
+from agentscaler_gate.protocols.quiet import Quiet, QuietRequests
 
 
 @pytest.mark.parametrize(

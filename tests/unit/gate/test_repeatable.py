@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from agentscaler.gate.egress.harmless_tools import MAX_LIST_BYTES, MAX_LISTS
-from agentscaler.gate.egress.repeatable import is_repeatable
+from agentscaler_gate.egress.harmless_tools import MAX_LIST_BYTES, MAX_LISTS
+from agentscaler_gate.egress.repeatable import is_repeatable
 from agentscaler_runtime.target import Target
 
 CHAT = {"model": "m", "messages": [{"role": "user", "content": "?"}]}

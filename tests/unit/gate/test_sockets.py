@@ -7,8 +7,8 @@ import random
 
 import pytest
 
-from agentscaler.gate.protocols.frames import Frames
-from agentscaler.gate.protocols.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
+from agentscaler_gate.protocols.frames import Frames
+from agentscaler_gate.protocols.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
 from tests.support.core.queue_world import now, play
 
 TEXT, PING = 0x81, 0x89

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 from prometheus_client import CollectorRegistry
 
-from agentscaler.gate.throttling import Throttling
+from agentscaler_gate.throttling import Throttling
 
 METRIC = "agent_gate_throttled_seconds_total"
 V1 = "nr_periods 40\nnr_throttled 30\nthrottled_time 1500000000\n"

@@ -9,11 +9,11 @@ from typing import Any
 
 import pytest
 
-from agentscaler.gate.inbound.progress import Progress
-from agentscaler.gate.protocols.events import Event, Events
-from agentscaler.gate.protocols.polling import MAX_SESSIONS
-from agentscaler.gate.protocols.socket_activity import SocketActivity
-from agentscaler.gate.work.tracker import QUIET_SECONDS, UNSEEN_SECONDS
+from agentscaler_gate.inbound.progress import Progress
+from agentscaler_gate.protocols.events import Event, Events
+from agentscaler_gate.protocols.polling import MAX_SESSIONS
+from agentscaler_gate.protocols.socket_activity import SocketActivity
+from agentscaler_gate.work.tracker import QUIET_SECONDS, UNSEEN_SECONDS
 from agentscaler_runtime.json_rpc import Message
 from tests.support.gate.work import Pod
 

@@ -13,8 +13,8 @@ import jsonschema
 import pytest
 
 from agentscaler.api.crd import KIND
-from agentscaler.cli.common.manifest import policy_of
 from agentscaler.files.yaml_files import documents
+from agentscaler_cli.common.manifest import policy_of
 from tests.support import ROOT
 from tests.support.docs_examples import EXAMPLES
 

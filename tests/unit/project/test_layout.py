@@ -29,7 +29,14 @@ def test_no_file_imports_a_test_file():
 
 @pytest.mark.parametrize("level", ["unit", "component"])
 def test_directories_have_the_names_of_what_they_test(level):
-    subjects = {path.stem for parent in (ROOT, ROOT / "operator/agentscaler") for path in parent.iterdir()}
-    directories = {path.parent.name for path in ROOT.glob(f"tests/{level}/*/test_*.py")}
-    assert directories
-    assert directories <= subjects | {"chart", "project"}
+    def tested(parent):
+        return {path.parent.name for path in ROOT.glob(f"tests/{level}/{parent}/*/test_*.py")}
+
+    def names_in(directory):
+        return {path.stem for path in (ROOT / directory).iterdir()}
+
+    assert tested("operator")
+    assert tested(".") <= names_in(".") | {"chart", "project"}
+    assert tested("operator") <= names_in("operator/agentscaler")
+    assert tested("gate") <= names_in("gate/agentscaler_gate")
+    assert tested("cli") <= names_in("cli/agentscaler_cli")

@@ -65,7 +65,7 @@ def test_the_gate_ignores_an_installed_runtime_and_other_programs_use_it(wheel: 
         argv = [sys.executable, "-S", "-c", f"import {module}, agentscaler_runtime as r; print(r.__path__[0])"]
         return Path(subprocess.check_output(argv, env=environment, cwd=tmp_path, text=True).strip())
 
-    assert runtime_after_importing("agentscaler.gate") == tmp_path / "agentscaler/_bundled/agentscaler_runtime"
+    assert runtime_after_importing("agentscaler_gate") == tmp_path / "agentscaler_gate/_bundled/agentscaler_runtime"
     assert runtime_after_importing("agentscaler") == tmp_path / "agentscaler_runtime"
 
 

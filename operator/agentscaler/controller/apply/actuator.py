@@ -27,6 +27,7 @@ from agentscaler.controller.apply.workers_variable import restart_for_workers
 from agentscaler.controller.sleep import wake
 from agentscaler.controller.sleep.standby_writer import Dismiss
 from agentscaler.controller.sleep.writer import SleepWriter
+from agentscaler.controller.status.facts import Event, Inputs, Outcome
 from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.settings import Settings
@@ -34,7 +35,6 @@ from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, Problem, problem_of
 from agentscaler.kube.manifests.owned_objects import settings_name
-from agentscaler.status.facts import Event, Inputs, Outcome
 
 
 class Actuator:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from math import ceil
 
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.read.workload import Workload
-from agentscaler.status.facts import Inputs
 
 
 def calls_of_a_pod(inputs: Inputs, replicas: int) -> int | None:

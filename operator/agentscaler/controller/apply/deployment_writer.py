@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.apply.gate_updates import GateUpdates
+from agentscaler.controller.status.facts import Delivered, Inputs
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, TemplateProgress
 from agentscaler.kube.client.api import JSON, KubeApi
 from agentscaler.kube.client.errors import (
@@ -44,7 +45,6 @@ from agentscaler.kube.read.target_problems import deployment_taken
 from agentscaler.kube.read.workload import Workload
 from agentscaler.sidecar.container import GateError, check_version
 from agentscaler.sidecar.env_from import ConfigMaps, needed_config_maps
-from agentscaler.status.facts import Delivered, Inputs
 
 RETRY_SECONDS = 60.0
 """Retry delay for a rejected template. An edited template is tried immediately."""

@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from agentscaler.api.conditions import Reason
+from agentscaler.controller.status.facts import Event
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Conflict, NotFound, Refused
 from agentscaler.kube.client.paths import POD_DISRUPTION_BUDGETS, PODS
@@ -29,7 +30,6 @@ from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import selector_text
 from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.store import AgentDeploymentRecord
-from agentscaler.status.facts import Event
 
 UID_LABEL: Final = "agentscaler.dev/pod-uid"
 

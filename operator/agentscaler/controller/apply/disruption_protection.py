@@ -11,6 +11,7 @@ from typing import NamedTuple
 from agentscaler.api.conditions import Reason
 from agentscaler.api.disruption import DisruptionProtection
 from agentscaler.controller.apply import disruption_budget
+from agentscaler.controller.status.facts import Event, Inputs
 from agentscaler.controller.write_progress import ProtectionProgress
 from agentscaler.kube.client.api import APPLY, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, problem_of, sentence
@@ -22,7 +23,6 @@ from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.watch.store import AgentDeploymentRecord
-from agentscaler.status.facts import Event, Inputs
 
 log = logging.getLogger(__name__)
 

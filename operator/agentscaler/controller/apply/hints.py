@@ -9,6 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 
 from agentscaler.controller.apply.volume_refresh import VolumeRefresh
+from agentscaler.controller.status.facts import Delivered, Inputs
 from agentscaler.controller.write_progress import SettingsProgress
 from agentscaler.core.model.policy import Mode
 from agentscaler.kube.client.api import MERGE, KubeApi
@@ -17,7 +18,6 @@ from agentscaler.kube.client.paths import CONFIG_MAPS
 from agentscaler.kube.manifests.owned_objects import MANAGER, NO_ROLLOUT, SETTINGS_FILE, settings_name
 from agentscaler.policy.choices import delivery
 from agentscaler.policy.resolve import reports_settings
-from agentscaler.status.facts import Delivered, Inputs
 from agentscaler.stored import settings_file
 from agentscaler.stored.settings_file import NO_HINTS, Hints
 

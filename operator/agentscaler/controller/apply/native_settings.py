@@ -8,6 +8,7 @@ from typing import Any
 
 from agentscaler.api.gate import Gate
 from agentscaler.controller.apply.file_worker import FileWorker
+from agentscaler.controller.status.facts import Inputs, NativeFacts
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, Settings
@@ -18,7 +19,6 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.frameworks.render import Pools
 from agentscaler.kube.read.live_state import ConfigMapFacts
 from agentscaler.policy import choices
-from agentscaler.status.facts import Inputs, NativeFacts
 from agentscaler.stored import settings_file
 
 _FILES = {preset.adapter.file for preset in PRESETS.values() if preset.adapter is not None}

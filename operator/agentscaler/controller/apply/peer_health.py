@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Final
 
+from agentscaler.controller.status.facts import Inputs, PeerHealth, Peers
 from agentscaler.controller.write_progress import PeerProgress
 from agentscaler.core.model.observation import Health, SignalName
-from agentscaler.status.facts import Inputs, PeerHealth, Peers
 
 TOLERANCE_SECONDS: Final = 60.0
 """How long gates may fail to see each other before that is reported. Every starting or ending pod causes a gap."""

@@ -7,6 +7,7 @@ from math import inf
 from typing import Any, Final
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.controller.write_progress import PeerProgress
 from agentscaler.kube.client.api import JSON, KubeApi, reads_within
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Problem, problem_of, sentence
@@ -22,7 +23,6 @@ from agentscaler.kube.manifests.owned_objects import (
 from agentscaler.kube.manifests.ownership import has_labels_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.sidecar.peers import service_name, service_spec
-from agentscaler.status.facts import Inputs
 
 CHECK_SECONDS: Final = 300.0
 """Time between two reads of a Service that is in order, if its watch does not work."""

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Iterable
 from dataclasses import replace
 
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.controller.write_progress import ScaleProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound, Problem, problem_of
@@ -15,7 +16,6 @@ from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.read.target_problems import forbidden_kind
 from agentscaler.kube.read.workload import RemovalOrder, Workload
-from agentscaler.status.facts import Inputs
 
 OUR_COST = -1_000_000
 _OURS = range(3 * OUR_COST, OUR_COST + 1)

@@ -15,6 +15,8 @@ from agentscaler.controller.apply.file_worker import FileWorker
 from agentscaler.controller.apply.hints import hints_of
 from agentscaler.controller.apply.native_settings import NativeFile, file_of, native
 from agentscaler.controller.apply.volume_refresh import MAX_REFRESHES
+from agentscaler.controller.status.delivery import was_delivered, was_unused
+from agentscaler.controller.status.facts import Delivered, DeliveryState, Inputs
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, SettingsProgress, recovered_tuning
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode
@@ -41,8 +43,6 @@ from agentscaler.kube.read.target_problems import config_map_taken
 from agentscaler.policy.choices import delivery as delivery_choice
 from agentscaler.policy.choices import workers_variable
 from agentscaler.policy.resolve import reports_settings, takes_settings
-from agentscaler.status.delivery import was_delivered, was_unused
-from agentscaler.status.facts import Delivered, DeliveryState, Inputs
 from agentscaler.stored import settings_file
 
 SETTLE_SECONDS = 15.0

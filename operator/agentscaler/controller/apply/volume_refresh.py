@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final
 
+from agentscaler.controller.status.facts import Delivered, Inputs
 from agentscaler.controller.write_progress import SettingsProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, NotFound
@@ -15,7 +16,6 @@ from agentscaler.kube.client.paths import PODS
 from agentscaler.kube.manifests.owned_objects import MANAGER, TOUCHED
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.pods import pods_of
-from agentscaler.status.facts import Delivered, Inputs
 
 REFRESH_RETRY_SECONDS: Final = 3.0
 MAX_REFRESHES: Final = 5

@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.controller.write_progress import TemplateProgress
 from agentscaler.kube.client.api import MERGE, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, problem_of
 from agentscaler.kube.client.paths import DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import MANAGER, Body
 from agentscaler.kube.manifests.template_identity import RESTARTED_AT, WORKERS
-from agentscaler.status.facts import Inputs, Outcome
 
 
 async def restart_for_workers(api: KubeApi, inputs: Inputs, outcome: Outcome, progress: TemplateProgress) -> Outcome:

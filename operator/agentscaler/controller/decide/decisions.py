@@ -7,6 +7,7 @@ from typing import Any
 
 from agentscaler.controller.decide import scale_in
 from agentscaler.controller.decide.pod_loads import loads_of
+from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.controller.write_progress import recovered_tuning
 from agentscaler.core import commit as core
@@ -25,7 +26,6 @@ from agentscaler.kube.read.live_state_parser import grace_seconds, limits
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy import choices
 from agentscaler.policy.resolve import Resolved
-from agentscaler.status.facts import Inputs, Outcome
 from agentscaler.stored import settings_file, stored_state
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from agentscaler.controller.decide.pod_loads import removal_of
+from agentscaler.controller.status.facts import Delivered, Inputs
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.target import Removal
 from agentscaler.kube.read.workload import RemovalOrder
-from agentscaler.status.facts import Delivered, Inputs
 
 _REMOVAL_HOLDS = {cause.label: cause for cause in (Cause.BUSY_ORDINAL, Cause.PREVIOUS_ORDINAL, Cause.BUSY_POD)}
 

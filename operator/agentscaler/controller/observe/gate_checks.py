@@ -9,12 +9,12 @@ from typing import Final
 
 from agentscaler.api.conditions import Reason
 from agentscaler.api.gate import Gate
+from agentscaler.controller.status.facts import Evidence, Inputs
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.wording import counted
-from agentscaler.gate.defaults import WORKERS
 from agentscaler.kube.manifests.owned_objects import gate_advice
-from agentscaler.status.facts import Evidence, Inputs
 from agentscaler.stored import settings_file
+from agentscaler_gate.defaults import WORKERS
 
 NOT_SCRAPED: Final = (
     "Prometheus is not scraping the gate sidecars. Set agents.podMonitor.enabled=true in the Helm chart, "

@@ -16,6 +16,7 @@ from agentscaler.controller.observe.pod_memory import with_pod_memory
 from agentscaler.controller.observe.pod_names import PodNames
 from agentscaler.controller.observe.wrong_framework import FrameworkCheck
 from agentscaler.controller.sleep.inspector import SleepInspector
+from agentscaler.controller.status.facts import Inputs, Inspection, Outcome
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation
@@ -29,7 +30,6 @@ from agentscaler.kube.read.workload import RemovalOrder, Workload
 from agentscaler.signals.collector import Collector, Late, PendingDepartures
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler.status.facts import Inputs, Inspection, Outcome
 from agentscaler.telemetry.metrics import Telemetry
 
 _NO_STATE = ControllerState()

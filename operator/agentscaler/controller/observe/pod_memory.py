@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.model.leak import PodMemory
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.replacement import pod_memory_lookback
@@ -12,7 +13,6 @@ from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.read.pods import pods_of
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler.status.facts import Inputs
 
 
 async def with_pod_memory(inputs: Inputs, request: SignalRequest, api: KubeApi, collector: Collector) -> Inputs:

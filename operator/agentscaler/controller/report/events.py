@@ -10,12 +10,12 @@ from datetime import UTC, datetime
 from typing import Final
 from uuid import uuid4
 
+from agentscaler.controller.status.facts import Event
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.client.paths import Resource
 from agentscaler.kube.manifests.owned_objects import MANAGER, Body
 from agentscaler.kube.watch.store import AgentDeploymentRecord
-from agentscaler.status.facts import Event
 
 QUIET_SECONDS: Final = 600.0
 """Minimum time between two events with the same object, reason and note, except for transitions."""

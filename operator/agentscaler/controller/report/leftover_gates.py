@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.report.events import Events
+from agentscaler.controller.status.facts import Event, Inputs
 from agentscaler.kube.manifests.owned_objects import Body, adopted_owner
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
-from agentscaler.status.facts import Event, Inputs
 
 
 class LeftoverGates:

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.estimators.provider import DEGRADED_SHARE
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.settings import SettingName
-from agentscaler.status.facts import Inputs
 from agentscaler.telemetry.object_problems import ObjectProblem, ProblemKind
 
 OOM_KILL_SECONDS: Final = 600.0

@@ -9,13 +9,13 @@ from agentscaler.controller.report.leftover_gates import LeftoverGates
 from agentscaler.controller.report.problems import problems_of
 from agentscaler.controller.report.status_writer import StatusWriter
 from agentscaler.controller.report.totals import Totals
+from agentscaler.controller.status.facts import Event, Inputs, Outcome
 from agentscaler.controller.tracked_object import TrackedObject
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
-from agentscaler.status.facts import Event, Inputs, Outcome
 from agentscaler.stored.decision_records import DecisionRecord, Records
 from agentscaler.telemetry.metrics import FAILED_WRITES, Telemetry
 from agentscaler.telemetry.object_changes import Change

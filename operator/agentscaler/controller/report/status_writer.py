@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.controller.status import conditions, document
+from agentscaler.controller.status.facts import Event, Inputs, Outcome
 from agentscaler.controller.write_progress import StatusProgress
 from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import JSON, KubeApi
@@ -14,8 +16,6 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import STATUS_MANAGER, Body
 from agentscaler.kube.watch.store import Store
 from agentscaler.signals.evaluation.continuity import lacks_response
-from agentscaler.status import conditions, document
-from agentscaler.status.facts import Event, Inputs, Outcome
 from agentscaler.stored import stored_state
 
 # Conditions whose transitions are emitted as events, each with its abnormal value.

@@ -6,8 +6,8 @@ from collections import Counter
 from typing import NamedTuple
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.model.observation import Health, SignalName
-from agentscaler.status.facts import Inputs
 from agentscaler.telemetry.metrics import Telemetry
 
 

@@ -13,7 +13,6 @@ from typing import Final
 from agentscaler.controller.sleep import last_version
 from agentscaler.controller.sleep.standby_writer import NOTICE_SECONDS
 from agentscaler.controller.sweeper import RETRY_SECONDS, Sweeper
-from agentscaler.gate.standby_messages import Backends
 from agentscaler.kube.client.errors import KubeError, NotFound
 from agentscaler.kube.client.paths import DEPLOYMENTS, PODS
 from agentscaler.kube.manifests.owned_objects import ASLEEP, MANAGER, SCALE_MANAGER
@@ -22,6 +21,7 @@ from agentscaler.kube.read.pods import pods_of
 from agentscaler.kube.read.workload import Workload
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord
+from agentscaler_gate.standby_messages import Backends
 
 _ROLLOUT_SECONDS: Final = 1.0
 """How long the Deployment controller may take to ask for the first pod."""

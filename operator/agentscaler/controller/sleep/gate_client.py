@@ -12,9 +12,9 @@ from typing import Final
 
 from aiohttp import ClientError, ClientSession, ClientTimeout, DummyCookieJar, TCPConnector
 
-from agentscaler.gate.standby_messages import DISMISS_PATH, IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, UID_HEADER, Report
-from agentscaler.gate.transport.address import Address
 from agentscaler.sidecar.args import ADMIN_PORT
+from agentscaler_gate.standby_messages import DISMISS_PATH, IDLE_METRIC, REPORT_PATH, REPORT_SECONDS, UID_HEADER, Report
+from agentscaler_gate.transport.address import Address
 
 _REQUEST_SECONDS: Final = 3.0
 _MAX_BYTES: Final = 1_000_000

@@ -11,11 +11,11 @@ from agentscaler.controller.sleep.neighbor_cache import NeighborCache
 from agentscaler.controller.sleep.standby_fit import NO_GATE, Fit, fit, lacks_labels
 from agentscaler.controller.sleep.standby_view import polled_addresses, standby_of
 from agentscaler.controller.sleep.state import SleepState
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Forbidden, sentence
-from agentscaler.status.facts import Inputs
 
 
 class SleepInspector:

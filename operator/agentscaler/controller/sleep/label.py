@@ -6,12 +6,12 @@ from contextlib import suppress
 from dataclasses import replace
 
 from agentscaler.controller.sleep.state import SleepState
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, problem_of, sentence
 from agentscaler.kube.client.paths import DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import ASLEEP, MANAGER
 from agentscaler.kube.read.workload import Workload
-from agentscaler.status.facts import Inputs
 
 
 def is_due(inputs: Inputs, facts: Workload) -> bool:

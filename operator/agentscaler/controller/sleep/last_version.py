@@ -11,6 +11,7 @@ from functools import partial
 from typing import NamedTuple
 
 from agentscaler.controller.sleep.state import SleepState
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError, problem_of
 from agentscaler.kube.client.paths import REPLICA_SETS
@@ -18,7 +19,6 @@ from agentscaler.kube.manifests.owned_objects import MANAGER, Body
 from agentscaler.kube.manifests.ownership import controller_uid
 from agentscaler.kube.read.pods import deployment_fingerprint
 from agentscaler.kube.read.workload import Workload
-from agentscaler.status.facts import Inputs
 
 log = logging.getLogger(__name__)
 

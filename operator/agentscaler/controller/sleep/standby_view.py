@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from agentscaler.controller.sleep.gate_client import Poll
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.estimators.startup import MIN_OVERDUE_SECONDS
 from agentscaler.core.model.target import Standby
 from agentscaler.kube.manifests.standby import standby_name
 from agentscaler.kube.read.live_state import StandbyFacts
 from agentscaler.sidecar.args import ADMIN_PORT
-from agentscaler.status.facts import Inputs
 
 
 def polled_addresses(inputs: Inputs, facts: StandbyFacts) -> list[str]:

@@ -9,8 +9,7 @@ from typing import Final
 
 from agentscaler.api.gate import Gate
 from agentscaler.controller.sleep.state import SleepState
-from agentscaler.gate.standby_messages import Backends
-from agentscaler.gate.transport.address import Address
+from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.kube.client.api import APPLY, JSON, KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Refused, problem_of, sentence
 from agentscaler.kube.client.paths import DEPLOYMENTS, PODS, SERVICES
@@ -20,7 +19,8 @@ from agentscaler.kube.manifests.standby import BACKENDS, ready_service, standby_
 from agentscaler.kube.manifests.template_identity import fingerprint
 from agentscaler.kube.read.live_state import StandbyFacts
 from agentscaler.kube.read.workload import Workload
-from agentscaler.status.facts import Inputs, Outcome
+from agentscaler_gate.standby_messages import Backends
+from agentscaler_gate.transport.address import Address
 
 _RETRY_SECONDS: Final = 60.0
 _REFRESH_SECONDS: Final = 1.0

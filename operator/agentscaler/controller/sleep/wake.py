@@ -6,12 +6,12 @@ import re
 from typing import Final
 
 from agentscaler.api.conditions import Reason
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.estimators.startup import overdue_after_seconds
-from agentscaler.gate.defaults import STANDBY_HOLD_SECONDS
 from agentscaler.kube.client.errors import sentence
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.workload import Workload
-from agentscaler.status.facts import Inputs
+from agentscaler_gate.defaults import STANDBY_HOLD_SECONDS
 
 _CROWDED: Final = re.compile("Insufficient (cpu|memory)|Too many pods|anti-affinity|topology spread")
 """The scheduler's reasons that another pod can cause. A missing node pool or accelerator is not among them."""

@@ -5,10 +5,10 @@ from __future__ import annotations
 from agentscaler.controller.sleep import label, last_version
 from agentscaler.controller.sleep.standby_writer import Dismiss, StandbyWriter
 from agentscaler.controller.sleep.state import SleepState
+from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.core.model.values import replace
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.read.workload import Workload
-from agentscaler.status.facts import Inputs, Outcome
 
 
 class SleepWriter:

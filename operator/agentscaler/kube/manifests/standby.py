@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Any, Final
 
 from agentscaler.api.gate import Gate
-from agentscaler.gate.defaults import PODS_VARIABLE, STANDBY_HOLD_SECONDS, UID_VARIABLE
 from agentscaler.kube.manifests.owned_objects import STANDBY_LABEL, TEMPLATE_HASH, Body, labels_of, owner_of
 from agentscaler.kube.manifests.standby_placement import placement
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -20,6 +19,7 @@ from agentscaler.sidecar.identity import identity_of
 from agentscaler.sidecar.peers import service_name, service_spec
 from agentscaler.sidecar.resources import with_platform
 from agentscaler.sidecar.running import CONTAINER, args_of, sidecar_of
+from agentscaler_gate.defaults import PODS_VARIABLE, STANDBY_HOLD_SECONDS, UID_VARIABLE
 
 LABEL: Final = STANDBY_LABEL
 BACKENDS: Final = "agentscaler.dev/backends"

@@ -19,7 +19,7 @@ from agentscaler.kube.client.api import MAX_LIST_BYTES, KubeApi
 from agentscaler.kube.client.connection import Body
 from agentscaler.kube.client.errors import KubeError, Unavailable, from_response
 from agentscaler.kube.client.paths import Access, access
-from agentscaler.kube.watch.kopf_handlers import Login, login
+from agentscaler.kube.watch.login import Login, login
 
 WATCH_SECONDS = 20
 """The API server ends each watch after this long, which proves that an idle connection still works."""

@@ -1,0 +1,123 @@
+"""Selects the autoscalers among objects, and converts each to an AgentDeployment."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from agentscaler.api.crd import KIND, MAX_LABEL_LENGTH
+from agentscaler.api.target import DEFAULT_API_VERSION, DEFAULT_KIND
+from agentscaler.api.values import DNS_LABEL
+from agentscaler.files.manifest_objects import at, name_of, namespace_of, title
+from agentscaler_cli.adopt.draft import AdoptError, Body, Draft, mapping
+from agentscaler_cli.adopt.hpa import convert_hpa
+from agentscaler_cli.adopt.scaled_object import convert_scaled_object
+
+_CONVERTERS: Final = {"HorizontalPodAutoscaler": convert_hpa, "ScaledObject": convert_scaled_object}
+_KEDA_LABEL: Final = "scaledobject.keda.sh/name"
+_RETIRED_VERSIONS: Final = ("extensions/v1beta1", "apps/v1beta1", "apps/v1beta2")
+_INTEGRATION: Final = (
+    "Have Prometheus scrape the pods' HTTP metrics. If they export none, set spec.gate and tuning.workers.initial, "
+    "and add the gate with `agentscaler inject --agent-deployment FILE`."
+)
+
+
+def convert(objects: Sequence[Body]) -> list[Draft]:
+    """Return an AgentDeployment for each workload that the autoscalers among the objects scale.
+
+    Raises:
+        AdoptError: There is no autoscaler, or one is malformed.
+    """
+    autoscalers = [each for each in objects if each["kind"] in _CONVERTERS]
+    if not autoscalers:
+        found = ", ".join(dict.fromkeys(each["kind"] for each in objects)) or "no Kubernetes object"
+        raise AdoptError(
+            f"expected a HorizontalPodAutoscaler or a ScaledObject, but found {found}: export yours with "
+            "`kubectl get hpa -o yaml` or `kubectl get scaledobjects -o yaml`"
+        )
+    scaled_objects = {(namespace_of(each), name_of(each)) for each in autoscalers if each["kind"] == "ScaledObject"}
+    drafts: dict[tuple[str, str, str], Draft] = {}
+    for each in autoscalers:
+        owner = keda_owner(each)
+        if (namespace_of(each), owner) in scaled_objects:
+            continue
+        draft = _draft(each)
+        if owner:
+            draft.omit(f"ScaledObject {owner}", "KEDA generates this HPA from it. Convert the ScaledObject instead.")
+        target = draft.spec["scaleTargetRef"]
+        first = drafts.setdefault((namespace_of(each), target["kind"], target["name"]), draft)
+        if first is not draft:
+            first.omit(title(each), "It scales the same workload. Convert it separately, and keep one result.")
+    _make_names_unique(list(drafts.values()))
+    return list(drafts.values())
+
+
+def without_autoscaler(workload: Body) -> Draft:
+    """Return an AgentDeployment for a workload that nothing scales yet."""
+    reference = {"apiVersion": workload["apiVersion"], "kind": workload["kind"], "name": name_of(workload)}
+    draft = Draft(f"{title(workload)}, which has no autoscaler", _metadata(workload, reference), reference)
+    draft.carry_bound("spec.replicas", "min", at(workload, "spec", "replicas") or None)
+    draft.next_steps += [_INTEGRATION, "Set min and max, check `agentscaler explain`, and set the modes to Auto."]
+    return draft
+
+
+def keda_owner(body: Body) -> str | None:
+    """Return the name of the ScaledObject from which KEDA generated an HPA."""
+    if body["kind"] != "HorizontalPodAutoscaler":
+        return None
+    owners = at(body, "metadata", "ownerReferences")
+    names = (
+        at(each, "name") for each in (owners if isinstance(owners, list) else ()) if at(each, "kind") == "ScaledObject"
+    )
+    name = next(names, None) or at(body, "metadata", "labels", _KEDA_LABEL)
+    return str(name) if name else None
+
+
+def _draft(autoscaler: Body) -> Draft:
+    source = title(autoscaler)
+    spec = mapping(autoscaler.get("spec"), f"{source}: spec")
+    target = _target(mapping(spec.get("scaleTargetRef"), f"{source}: spec.scaleTargetRef"), source)
+    draft = Draft(source, _metadata(autoscaler, target), target)
+    try:
+        annotations = mapping(at(autoscaler, "metadata", "annotations"), "metadata.annotations")
+        _CONVERTERS[autoscaler["kind"]](draft, spec, annotations)
+    except AdoptError as error:
+        raise AdoptError(f"{source}: {error}") from None
+    if "externalDemand" not in draft.replicas:
+        draft.next_steps.append(_INTEGRATION)
+    if (target["apiVersion"], target["kind"]) != (DEFAULT_API_VERSION, DEFAULT_KIND):
+        draft.next_steps.append(f"Add the resource of kind {target['kind']} to the Helm value rbac.scaleTargets.")
+    draft.next_steps.append(
+        f"Compare the decisions with `agentscaler explain`. Then delete {source}, and set the modes to Auto."
+    )
+    return draft
+
+
+def _target(reference: Body, source: str) -> Body:
+    name = reference.get("name") or reference.get("deploymentName")  # KEDA 1 has the latter
+    if not name:
+        raise AdoptError(f"{source} has no spec.scaleTargetRef.name: set it to the name of the workload")
+    kind, version = reference.get("kind") or DEFAULT_KIND, reference.get("apiVersion") or DEFAULT_API_VERSION
+    if kind == KIND:
+        raise AdoptError(f"{source} already scales AgentDeployment {name}: edit that object instead")
+    return {"apiVersion": DEFAULT_API_VERSION if version in _RETIRED_VERSIONS else version, "kind": kind, "name": name}
+
+
+def _metadata(source: Body, target: Body) -> Body:
+    """Name the AgentDeployment after its workload, as `agentscaler inject` assumes."""
+    name = str(target["name"]).replace(".", "-")[:MAX_LABEL_LENGTH].rstrip("-")
+    namespace = namespace_of(source)
+    if namespace and not re.fullmatch(DNS_LABEL, namespace):
+        raise AdoptError(f"{title(source)}: metadata.namespace is not a valid name: correct it or remove it")
+    return {"name": name, **({"namespace": namespace} if namespace else {})}
+
+
+def _make_names_unique(drafts: Sequence[Draft]) -> None:
+    taken: set[tuple[str | None, str]] = set()
+    for metadata in (each.metadata for each in drafts):
+        stem, number = metadata["name"][: MAX_LABEL_LENGTH - 5].rstrip("-"), 1
+        while (metadata.get("namespace"), metadata["name"]) in taken:
+            number += 1
+            metadata["name"] = f"{stem}-{number}"
+        taken.add((metadata.get("namespace"), metadata["name"]))

@@ -1,0 +1,71 @@
+"""Converts a HorizontalPodAutoscaler of autoscaling/v1, v2beta1, v2beta2 or v2."""
+
+from __future__ import annotations
+
+import json
+from decimal import Decimal
+from typing import Any, Final
+
+from agentscaler_cli.adopt.draft import Body, Draft, mapping, mappings
+
+NO_RESOURCE_TARGET: Final = (
+    "The operator scales on concurrent runs, not on CPU or memory use. Set spec.objectives instead."
+)
+CUSTOM_METRIC: Final = (
+    "If it counts waiting jobs, define a demand template for it and set tuning.replicas.externalDemand. Otherwise set "
+    "spec.objectives."
+)
+_V1_ANNOTATION: Final = "autoscaling.alpha.kubernetes.io/"
+"""autoscaling/v1 keeps the fields of later versions as JSON in annotations with this prefix."""
+_FIELDS: Final = (
+    "scaleTargetRef",
+    "minReplicas",
+    "maxReplicas",
+    "metrics",
+    "behavior",
+    "targetCPUUtilizationPercentage",
+)
+
+
+def convert_hpa(draft: Draft, spec: Body, annotations: Body) -> None:
+    """Carry over the bounds and the behavior of an HPA."""
+    draft.carry_bound("spec.maxReplicas", "max", spec.get("maxReplicas"))
+    if spec.get("minReplicas") == 0:
+        draft.omit("spec.minReplicas", "Only a queue can start a pod, so min is 1. Set externalDemand, then min: 0.")
+    draft.carry_bound("spec.minReplicas", "min", spec.get("minReplicas") or 1)
+    carry_behavior(draft, "spec.behavior", spec.get("behavior") or _annotated(draft, annotations, "behavior"))
+    metrics = mappings(spec.get("metrics") or _annotated(draft, annotations, "metrics"), "spec.metrics")
+    if "targetCPUUtilizationPercentage" in spec:
+        draft.omit(
+            f"spec.targetCPUUtilizationPercentage ({spec['targetCPUUtilizationPercentage']})", NO_RESOURCE_TARGET
+        )
+    elif not metrics:
+        draft.omit("The default target of 80% CPU", NO_RESOURCE_TARGET)
+    for index, metric in enumerate(metrics):
+        kind, origin = str(metric.get("type")), f"spec.metrics[{index}]"
+        source = mapping(metric.get(_lower_first(kind)), origin)
+        name = source.get("name") or source.get("metricName") or mapping(source.get("metric"), origin).get("name")
+        draft.omit(f"{origin} ({kind} {name})", NO_RESOURCE_TARGET if kind.endswith("Resource") else CUSTOM_METRIC)
+    draft.omit_unknown("spec", spec, _FIELDS)
+
+
+def carry_behavior(draft: Draft, origin: str, behavior: Any) -> None:
+    """Carry over an HPA's `behavior` field by field, so that one invalid value does not lose the others."""
+    for direction, rules in mapping(behavior, origin).items():
+        for name, value in mapping(rules, f"{origin}.{direction}").items():
+            written = f"{Decimal(str(value)):f}" if name == "tolerance" and isinstance(value, float) else value
+            draft.carry(f"{origin}.{direction}.{name}", f"tuning.replicas.behavior.{direction}.{name}", written)
+
+
+def _annotated(draft: Draft, annotations: Body, name: str) -> Any:
+    try:
+        # The API server writes the behavior with Go's field names, such as ScaleUp.
+        text = annotations.get(_V1_ANNOTATION + name, "null")
+        return json.loads(text, object_pairs_hook=lambda pairs: {_lower_first(key): value for key, value in pairs})
+    except (TypeError, ValueError):
+        draft.omit(f"Annotation {_V1_ANNOTATION}{name}", "It is not JSON. Export the HPA as autoscaling/v2.")
+        return None
+
+
+def _lower_first(name: str) -> str:
+    return name[:1].lower() + name[1:]

@@ -1,0 +1,87 @@
+"""`agentscaler gate --patch`: prints the patch that adds the gate to an adopted Deployment."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import Any
+
+import yaml
+
+from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
+from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
+from agentscaler.kube.watch.store import project
+from agentscaler.kube.workloads.reference import WorkloadRef
+from agentscaler.sidecar.container import GateError, check_version
+from agentscaler.sidecar.egress import assumed_url_warning, assumed_variables
+from agentscaler.sidecar.env_from import needed_config_maps, unread_warning
+from agentscaler.sidecar.running import args_of, sidecar_of
+from agentscaler_cli.common.cluster import CliError, Cluster
+from agentscaler_cli.common.common_options import fail
+from agentscaler_cli.inject.first_limit import throttling_warning
+from agentscaler_cli.inject.gate_patch import gate_patch, left_unpatched
+from agentscaler_cli.inject.workloads import short_grace_warning
+
+
+def print_patch(target: str, namespace: str | None) -> None:
+    """Print the patch as YAML on stdout, and any warnings on stderr.
+
+    Args:
+        target: `deployment/NAME`.
+        namespace: The Deployment's namespace, or None for that of the current context.
+    """
+    try:
+        sys.stdout.write(_patch(target, namespace))
+    except CliError as error:
+        fail(error)
+
+
+def _patch(target: str, namespace: str | None) -> str:
+    kind, _, name = target.partition("/")
+    if kind not in {"deployment", "deployments", "deploy"} or not name:
+        raise CliError(f"--patch {target}: expected deployment/NAME", exit_code=2)
+    with Cluster() as cluster:
+        place, ref = namespace or cluster.namespace, WorkloadRef.deployment(name)
+        adopting = [each for each in map(project, cluster.list(place)) if each.adopts and each.target == ref]
+        record = next(iter(adopting), None)
+        if record is None or record.spec is None or record.spec.gate is None:
+            which = f"AgentDeployment {record.name}" if record is not None else "an AgentDeployment with scaleTargetRef"
+            raise CliError(f"no gate is configured for Deployment {place}/{name}: set spec.gate in {which}")
+        image = record.spec.gate.image or (record.status.get("gate") or {}).get("image")
+        if not image:
+            raise CliError(
+                "the operator has not reported the gate image yet: check that it is running and try again, "
+                f"or set spec.gate.image in AgentDeployment {record.name}"
+            )
+        try:
+            check_version(cluster.raw("/version"))
+            deployment = cluster.raw(DEPLOYMENTS.path(place, name))
+            needed, config_maps = needed_config_maps(deployment["spec"]["template"], record.spec.gate), {}
+            for each in needed:
+                with suppress(NotFound, Forbidden):
+                    config_maps[each] = cluster.raw(CONFIG_MAPS.path(place, each)).get("data") or {}
+            patch = gate_patch(record, deployment, image, config_maps)
+        except (KubeError, GateError) as error:
+            raise CliError(str(error)) from error
+    unread = unread_warning(needed, config_maps)
+    for warning in filter(None, (*patch_warnings(deployment), left_unpatched(record, deployment), unread)):
+        print(f"Warning: {warning}", file=sys.stderr)
+    changes = patch["spec"]["template"]["spec"]
+    adds_gate = not sidecar_of(deployment["spec"]["template"]["spec"])
+    if adds_gate and (throttling := throttling_warning(changes, record)):
+        print(f"Warning: {throttling}", file=sys.stderr)
+    if variables := assumed_variables(args_of(changes)):
+        print(f"Warning: {assumed_url_warning(variables)}", file=sys.stderr)
+    return yaml.safe_dump(patch, sort_keys=False)
+
+
+def patch_warnings(deployment: dict[str, Any]) -> Iterator[str]:
+    """Yield the problems with a Deployment that the patch does not solve."""
+    if warning := short_grace_warning(deployment["spec"]["template"]["spec"]):
+        yield warning
+    if release := (deployment["metadata"].get("annotations") or {}).get("meta.helm.sh/release-name"):
+        yield (
+            f"Helm release {release} manages this Deployment. If you apply the patch directly, `helm upgrade` and "
+            "`helm rollback` can fail. Use `agentscaler inject` as the release's post-renderer instead."
+        )

@@ -1,0 +1,107 @@
+"""`agentscaler inject`: a filter that adds the gate to manifests."""
+
+from __future__ import annotations
+
+import codecs
+import sys
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from agentscaler.api.crd import KIND
+from agentscaler.files.yaml_files import decoded
+from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.common.common_options import fail
+from agentscaler_cli.common.manifest import read_objects
+from agentscaler_cli.inject import workloads
+from agentscaler_cli.inject.kustomize import component
+
+
+class Form(StrEnum):
+    """What the command prints."""
+
+    MANIFESTS = "manifests"
+    KUSTOMIZE = "kustomize"
+
+
+def inject(
+    *,
+    deployment: Annotated[
+        list[str] | None,
+        typer.Option(
+            metavar="[KIND/]NAME",
+            help="Deployment, StatefulSet or Rollout to change. Can be repeated. Default: those that the "
+            "AgentDeployments refer to.",
+        ),
+    ] = None,
+    agent_deployment: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="File with the AgentDeployment that configures the gate. Default: the one in the input, or else "
+            "`gate: {}` and the name of the workload, with a warning.",
+        ),
+    ] = None,
+    image: Annotated[
+        str | None,
+        typer.Option(
+            envvar="AGENTSCALER_GATE_IMAGE",
+            help=f"Image of the gate, unless spec.gate.image is set. Default: {workloads.DEFAULT_IMAGE}.",
+        ),
+    ] = None,
+    grace_seconds: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            help="terminationGracePeriodSeconds of the pods. Default: the value in the manifest, then "
+            f"spec.jobs.maxDurationSeconds plus 30, then {workloads.GRACE_SECONDS} for a pod with a gate.",
+        ),
+    ] = None,
+    namespace: Annotated[
+        str | None,
+        typer.Option("--namespace", "-n", help="Namespace of the workload, if the input has its name in several."),
+    ] = None,
+    output: Annotated[
+        Form, typer.Option("--output", "-o", help="Print the manifests, or a kustomize Component with the changes.")
+    ] = Form.MANIFESTS,
+) -> None:
+    """Add the gate to manifests from standard input, and remove the workload's replicas field.
+
+    The command needs no cluster, and works as a Helm post-renderer. Services, NetworkPolicies and Istio
+    AuthorizationPolicies that refer to the agent's port by number are changed to cover the gate's port. A warning names
+    other policies that mention the port. Policies outside the input are yours to change.
+    """
+    try:
+        options = workloads.Options(deployment or (), namespace, _adopting(agent_deployment), image, grace_seconds)
+        content = _input()
+        stream, warnings = workloads.inject(decoded(content), options)
+    except CliError as error:
+        fail(error)
+    except ValueError as error:  # an InjectError, or input that is not text
+        fail(CliError(str(error), exit_code=2))
+    for warning in warnings:
+        print(f"Warning: {warning}", file=sys.stderr)
+    if output is Form.KUSTOMIZE:
+        sys.stdout.buffer.write(component(stream).encode())
+    else:
+        mark = codecs.BOM_UTF8 if content.startswith(codecs.BOM_UTF8) else b""
+        sys.stdout.buffer.write(mark + stream.text().encode())
+
+
+def _input() -> bytes:
+    if sys.stdin.isatty():
+        raise CliError(
+            "expected manifests on standard input, for example: helm template CHART | agentscaler inject "
+            "--agent-deployment FILE",
+            exit_code=2,
+        )
+    return sys.stdin.buffer.read()
+
+
+def _adopting(file: Path | None) -> list[dict[str, Any]]:
+    found = [each for each in read_objects(file) if each["kind"] == KIND] if file else []
+    if file and not found:
+        raise CliError(f"{file} has no AgentDeployment: pass the file that contains it", exit_code=2)
+    return found

@@ -1,0 +1,312 @@
+"""The commands and their options. The modules next to this one implement them."""
+
+from __future__ import annotations
+
+import json
+import sys
+from collections.abc import Callable
+from functools import partial
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from agentscaler import __version__
+from agentscaler.api import crd
+from agentscaler_cli.adoption.adopt import adopt
+from agentscaler_cli.adoption.gate_patch import print_patch
+from agentscaler_cli.adoption.handover import handover
+from agentscaler_cli.adoption.inject import inject
+from agentscaler_cli.common.cluster import CliError, Cluster
+from agentscaler_cli.common.common_options import (
+    NOT_YET,
+    SERVICE,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+    OperatorUrl,
+    Output,
+    OutputForm,
+    answered,
+    fail,
+)
+from agentscaler_cli.common.formatting import console, only_status
+from agentscaler_cli.common.operator_records import Found, overviews, records
+from agentscaler_cli.common.switches import Command, Group
+from agentscaler_cli.inspection.explain import explained, from_record, from_status
+from agentscaler_cli.inspection.history import history
+from agentscaler_cli.inspection.metrics import as_overrides, metric_lines
+from agentscaler_cli.inspection.objectives import objective_rows, objective_table
+from agentscaler_cli.inspection.pod_size import print_size, size_json, size_of
+from agentscaler_cli.inspection.replay import replay
+from agentscaler_cli.inspection.status import row, signal_table, stalled_lines, table
+from agentscaler_cli.inspection.status_watch import Frame, frame, watch
+from agentscaler_cli.run import LogFormat, run_operator
+from agentscaler_cli.simulation.backtest import backtest
+from agentscaler_cli.simulation.simulate import TakesSeveralValues, simulate
+from agentscaler_gate import command as gate_command
+
+app = typer.Typer(
+    name="agentscaler",
+    cls=Group,
+    no_args_is_help=True,
+    add_completion=False,
+    pretty_exceptions_enable=False,
+)
+
+
+def _version(requested: bool) -> None:
+    if requested:
+        print(f"agentscaler {__version__}")
+        raise typer.Exit
+
+
+@app.callback()
+def main(
+    *,
+    _: Annotated[
+        bool, typer.Option("--version", callback=_version, is_eager=True, help="Print the version and exit.")
+    ] = False,
+) -> None:
+    """Autoscale LLM agent services: tune replicas, workers, cache and circuit breaker to meet their SLOs."""
+
+
+def run(
+    *,
+    config: Annotated[Path | None, typer.Option(metavar="FILE", help="YAML configuration file.")] = None,
+    namespace: Annotated[
+        list[str] | None,
+        typer.Option("--namespace", "-n", help="Namespace to watch. Can be repeated. Default: all namespaces."),
+    ] = None,
+    prometheus: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME=URL", help="Prometheus server that spec.prometheus can refer to. Can be repeated."),
+    ] = None,
+    kubeconfig: Kubeconfig = None,
+    tick_seconds: Annotated[float | None, typer.Option(help="Seconds between reconcile passes.")] = None,
+    shards: Annotated[
+        int | None, typer.Option(help="Number of shards that the replicas divide. Above 1, it needs leader election.")
+    ] = None,
+    port: Annotated[int | None, typer.Option(help="Port for /livez, /readyz, /metrics and /records.")] = None,
+    log_format: Annotated[LogFormat | None, typer.Option(help="Format of the log, which goes to stderr.")] = None,
+) -> None:
+    """Run the operator until it receives SIGTERM.
+
+    Flags override AGENTSCALER_* environment variables, which override the configuration file. The exit code is 2 if the
+    settings are invalid, and another non-zero code after a fatal error.
+    """
+    try:
+        code = run_operator(
+            config,
+            namespaces=namespace or None,
+            prometheus=prometheus or [],
+            kubeconfig=kubeconfig,
+            tick_seconds=tick_seconds,
+            shards=shards,
+            port=port,
+            log_format=log_format,
+        )
+    except CliError as error:
+        fail(error)
+    raise typer.Exit(code)
+
+
+def print_crds() -> None:
+    """Print the CustomResourceDefinition. Install it with `agentscaler crds | kubectl apply --server-side -f -`."""
+    sys.stdout.write(crd.to_yaml(crd.render()))
+
+
+def status(
+    *,
+    name: Annotated[
+        str | None,
+        typer.Argument(help="Name of the AgentDeployment. Default: all in the namespace.", show_default=False),
+    ] = None,
+    namespace: Namespace = None,
+    all_namespaces: Annotated[
+        bool, typer.Option("--all-namespaces", "-A", help="List objects in all namespaces.")
+    ] = False,
+    watching: Annotated[
+        bool,
+        typer.Option(
+            "--watch", "-w", help="Keep refreshing, worst first, with utilization and the binding constraint."
+        ),
+    ] = False,
+    interval_seconds: Annotated[float, typer.Option(min=0.1, help="Seconds between refreshes of --watch.")] = 5.0,
+    overrides: Annotated[
+        bool, typer.Option("--overrides", help="Print the metric of each input as spec.signals.overrides to edit.")
+    ] = False,
+    output: OutputForm = None,
+    operator_url: OperatorUrl = None,
+    operator_service: OperatorService = SERVICE,
+    kubeconfig: Kubeconfig = None,
+) -> None:
+    """Show the readiness, settings and last decision of AgentDeployments.
+
+    With a name, also show the objectives, metrics and signals of that object and its recommended pod size, which comes
+    from the operator. --watch reads the current load from the operator, and falls back to the status if it cannot reach
+    the operator's Service.
+    """
+    if name is not None and all_namespaces:
+        fail(CliError("a name cannot be combined with --all-namespaces: select the namespace with -n", exit_code=2))
+    if overrides:
+        _print_overrides(name, namespace, kubeconfig, has_other_output=watching or output is not None)
+        return
+    try:
+        with Cluster(kubeconfig) as cluster:
+            place = "" if all_namespaces else namespace or cluster.namespace
+
+            def read() -> list[dict[str, Any]]:
+                return [cluster.get(place, name)] if name is not None else cluster.list(place)
+
+            def refresh() -> Frame:
+                bodies = read()
+                places = {each["metadata"]["namespace"] for each in bodies}
+                return frame(bodies, *overviews(cluster, places, url=operator_url, service=operator_service))
+
+            if watching:
+                watch(refresh, interval_seconds, with_namespace=all_namespaces, as_json=output is Output.JSON)
+                return
+            objects = read()
+            show = None if output is Output.JSON else partial(_print_status, objects, place, in_detail=name is not None)
+            found = _shown(
+                show, partial(_latest, cluster, place, name, operator_url, operator_service) if name else None
+            )
+            if found is None and objects and output is not Output.JSON:
+                first = objects[0]["metadata"]
+                _warn_if_down(_latest(cluster, first["namespace"], first["name"], operator_url, operator_service))
+    except CliError as error:
+        fail(error)
+    size = None if found is None else size_of(found.newest)
+    if output is Output.JSON:
+        more = {} if found is None else {"podSize": size and size_json(size)}
+        print(json.dumps([row(each) | more for each in objects], indent=2))
+    elif found is not None:
+        print_size(size, "cannot reach the operator" if found.may_be_down else found.problem)
+        _warn_if_down(found)
+
+
+def _print_overrides(
+    name: str | None, namespace: str | None, kubeconfig: Kubeconfig, *, has_other_output: bool
+) -> None:
+    if name is None or has_other_output:
+        fail(CliError("--overrides needs a name, and cannot be combined with --watch or --output", exit_code=2))
+    try:
+        with Cluster(kubeconfig) as cluster:
+            sys.stdout.write(as_overrides(cluster.get(namespace or cluster.namespace, name)))
+    except CliError as error:
+        fail(error)
+
+
+def _shown(show: Callable[..., None] | None, fetch: Callable[[], Found] | None) -> Found | None:
+    """Fetch the records and print the status with their current values, or without them if the operator is slow."""
+    found, is_shown = answered(fetch, meanwhile=show) if fetch else (None, False)
+    if show and not is_shown:
+        show(record=found.newest if found else None)
+    return found
+
+
+def _warn_if_down(found: Found) -> None:
+    """Warn that the status may be old. It has no heartbeat, so only a request to the operator can show that."""
+    if found.may_be_down:
+        print(f"Warning: {found.problem}.", file=sys.stderr)
+
+
+def _print_status(
+    objects: list[dict[str, Any]], namespace: str, *, in_detail: bool, record: dict[str, Any] | None = None
+) -> None:
+    if not objects:
+        print(f"No AgentDeployments found{f' in namespace {namespace}' if namespace else ''}.")
+        return
+    screen = console()
+    if in_detail and (rows := objective_rows(objects[0].get("status") or {}, record)):
+        screen.print(objective_table(rows))
+        screen.print()
+    screen.print(table(objects, with_namespace=not namespace))
+    for line in stalled_lines(objects):
+        screen.print(line)
+    if in_detail:
+        if lines := metric_lines(objects[0]):
+            screen.print()
+            screen.print(*lines, sep="\n")
+        screen.print()
+        screen.print("Signals at the last status update. `agentscaler explain` shows their current values.")
+        screen.print(signal_table(objects[0]))
+
+
+def _latest(cluster: Cluster, namespace: str, name: str, url: str | None, service: str) -> Found:
+    """Fetch the records of an object. `status` is useful without them, so a failure is not an error."""
+    try:
+        return records(cluster, namespace, name, url=url, service=service)
+    except CliError as error:
+        return Found(None, problem=str(error))
+
+
+def explain(
+    *,
+    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
+    namespace: Namespace = None,
+    full: Annotated[bool, typer.Option("--full", help="Show every signal, step, condition and recent change.")] = False,
+    output: OutputForm = None,
+    operator_url: OperatorUrl = None,
+    operator_service: OperatorService = SERVICE,
+    kubeconfig: Kubeconfig = None,
+) -> None:
+    """Explain the latest decision for an AgentDeployment and the constraints on it.
+
+    The output also shows the load, what the operator has learned, the conditions and the signals. The command reads the
+    decision record from the operator, and falls back to the object's status if it cannot reach the operator's Service.
+    """
+    try:
+        with Cluster(kubeconfig) as cluster:
+            place = namespace or cluster.namespace
+            body = cluster.get(place, name)
+            found, shown = answered(
+                lambda: records(cluster, place, name, url=operator_url, service=operator_service),
+                meanwhile=None
+                if output
+                else lambda: console().print(explained(from_status(body, missing=NOT_YET), full=full)),
+            )
+    except CliError as error:
+        fail(error)
+    if output is Output.JSON:
+        print(json.dumps(found.newest or body.get("status", {}), indent=2))
+    elif found.newest is not None:
+        console().print(explained(from_record(body, found.newest, found.moved), full=full))
+    elif shown:
+        console().print(only_status(found.problem))
+    else:
+        console().print(explained(from_status(body, missing=found.problem), full=full))
+
+
+def gate(context: typer.Context) -> None:
+    """Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs."""
+    gate_options = gate_command.build_parser().parse_args(context.args)
+    if gate_options.patch is not None:
+        print_patch(gate_options.patch, gate_options.namespace)
+    else:
+        gate_command.gate(context.args)
+
+
+# --help lists the commands in this order.
+_inspect = partial(app.command, cls=Command, rich_help_panel="Inspect a service")
+_inspect("status")(status)
+_inspect("explain")(explain)
+_inspect("history")(history)
+
+_migrate = partial(app.command, cls=Command, rich_help_panel="Move an existing workload to Agentscaler")
+_migrate("adopt")(adopt)
+_migrate("inject")(inject)
+_migrate("handover")(handover)
+
+_try = partial(app.command, cls=Command, rich_help_panel="Try settings without changing a service")
+_try("simulate", cls=TakesSeveralValues)(simulate)
+_try("backtest")(backtest)
+_try("replay")(replay)
+
+_operate = partial(app.command, cls=Command, rich_help_panel="Install and run the components")
+_operate("crds")(print_crds)
+_operate("run")(run)
+_operate("gate", add_help_option=False, context_settings={"ignore_unknown_options": True, "allow_extra_args": True})(
+    gate
+)

@@ -1,0 +1,72 @@
+"""Options and error handling that several commands share."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor, wait
+from enum import StrEnum
+from typing import Annotated, NoReturn, TypeVar
+
+import typer
+
+from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.common.operator_records import DEFAULT_SERVICE
+
+
+class Output(StrEnum):
+    """Machine-readable output formats."""
+
+    JSON = "json"
+
+
+Kubeconfig = Annotated[
+    str | None,
+    typer.Option(
+        "--kubeconfig",
+        metavar="FILE",
+        help="Kubeconfig file. Default: in-cluster credentials, then KUBECONFIG, then ~/.kube/config.",
+    ),
+]
+Namespace = Annotated[
+    str | None,
+    typer.Option(
+        "--namespace", "-n", help="Namespace. Default: the namespace of the current context.", show_default=False
+    ),
+]
+OutputForm = Annotated[Output | None, typer.Option("--output", "-o", help="Machine-readable output format.")]
+OperatorUrl = Annotated[
+    str | None,
+    typer.Option(
+        envvar="AGENTSCALER_URL", help="URL of the operator. Use it if the operator's Service is not reachable."
+    ),
+]
+OperatorService = Annotated[
+    str,
+    typer.Option(
+        envvar="AGENTSCALER_SERVICE", metavar="NAMESPACE/NAME:PORT", help="Service through which to reach the operator."
+    ),
+]
+SERVICE = DEFAULT_SERVICE
+
+
+T = TypeVar("T")
+SILENT_SECONDS = 1.5
+"""How long a command waits for the operator before it prints what it already knows."""
+NOT_YET = "the operator has not answered yet"
+
+
+def answered(ask: Callable[[], T], meanwhile: Callable[[], None] | None) -> tuple[T, bool]:
+    """Call `ask`, and call `meanwhile` if that is slow. Return the result and whether `meanwhile` was called."""
+    with ThreadPoolExecutor(1) as pool:
+        asked = pool.submit(ask)
+        shown = meanwhile is not None and bool(wait([asked], SILENT_SECONDS).not_done)
+        if shown and meanwhile is not None:
+            meanwhile()
+        return asked.result(), shown
+
+
+def fail(error: CliError) -> NoReturn:
+    """Print the error and exit with its exit code."""
+    print(f"agentscaler: {error}", file=sys.stderr)
+    sys.exit(error.exit_code)

@@ -1,0 +1,123 @@
+"""Reads AgentDeployments from files, with the checks that the API server applies."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from agentscaler.api.crd import API_VERSION, KIND, NAME_RULES, ObjectName
+from agentscaler.api.spec import AgentDeploymentSpec, SpecError, parse_spec
+from agentscaler.core.constraints.schedules import zone
+from agentscaler.core.model.policy import Policy
+from agentscaler.files.yaml_files import decoded, documents, objects_in
+from agentscaler.policy.resolve import resolve
+from agentscaler_cli.common.cluster import CliError
+
+SUFFIXES = (".yaml", ".yml", ".json")
+_TOP_LEVEL_KEYS = ("apiVersion", "kind", "metadata", "spec", "status")
+
+
+def is_manifest(name: str) -> bool:
+    """Return whether an argument names a manifest file instead of a built-in policy."""
+    return name.lower().endswith(SUFFIXES)
+
+
+def read_objects(file: Path) -> list[dict[str, Any]]:
+    """Read the Kubernetes objects in a YAML or JSON file, or on standard input if its name is `-`.
+
+    Raises:
+        CliError: The file is unreadable.
+    """
+    name, read = ("standard input", sys.stdin.buffer.read) if str(file) == "-" else (file, file.read_bytes)
+    try:
+        return list(objects_in(documents(decoded(read()))))
+    except (OSError, ValueError) as error:
+        raise CliError(f"{name}: {error}", exit_code=2) from error
+    except yaml.YAMLError as error:
+        mark = getattr(error, "problem_mark", None)
+        place = f", line {mark.line + 1}" if mark is not None else ""
+        what = getattr(error, "problem", None) or "it contains binary data"
+        raise CliError(f"{name}{place}: the file is not YAML: {what}", exit_code=2) from error
+
+
+def read_manifest(file: Path, name: str | None = None) -> dict[str, Any]:
+    """Read and validate the AgentDeployment in a file.
+
+    Args:
+        file: YAML or JSON with one or more documents, which may be lists as `kubectl get -o yaml` writes them.
+        name: Selects the object if the file has several. If None, the file must have exactly one.
+
+    Raises:
+        CliError: The file is unreadable, has no single matching AgentDeployment, or that object is invalid.
+    """
+    found = [each for each in read_objects(file) if each["kind"] == KIND]
+    named = [each for each in found if name is not None and _name(each) == name]
+    chosen = named if len(found) > 1 and named else found
+    if len(chosen) != 1:
+        names = ", ".join(str(_name(each)) for each in found) or "none"
+        raise CliError(f"{file}: expected exactly one AgentDeployment, found {names}", exit_code=2)
+    if problems := [*_envelope_problems(chosen[0]), *_spec_problems(chosen[0])]:
+        raise CliError(f"{file}: the manifest is not valid: {'; '.join(problems)}", exit_code=2)
+    return chosen[0]
+
+
+def _name(body: dict[str, Any]) -> object:
+    metadata = body.get("metadata")
+    return metadata.get("name") if isinstance(metadata, dict) else None
+
+
+def _envelope_problems(body: dict[str, Any]) -> Iterator[str]:
+    """Yield what the API server would reject outside `spec`."""
+    for key in body:
+        if key not in _TOP_LEVEL_KEYS:
+            yield f"{key}: unknown top-level field: indent it under spec or metadata, or remove it"
+    if body.get("apiVersion", API_VERSION) != API_VERSION:
+        yield f"apiVersion: must be {API_VERSION}"
+    name = _name(body)
+    if not isinstance(body.get("metadata") or {}, dict):
+        yield "metadata: must be a mapping, such as {name: my-agent}"
+    elif isinstance(name, str):
+        named = ObjectName(name, isinstance(body.get("spec"), dict) and "scaleTargetRef" in body["spec"])
+        yield from (rule.message for rule in NAME_RULES if rule.holds is not None and not rule.holds(named))
+    elif name is not None:
+        yield "metadata.name: must be a string: put it in quotes"
+
+
+def _spec_problems(body: dict[str, Any]) -> Iterator[str]:
+    """Yield the errors in `spec`, including unknown time zones, whose schedules would be ignored silently."""
+    try:
+        spec = parse_spec(body.get("spec") or {})
+    except SpecError as error:
+        yield str(error)
+        return
+    for index, schedule in enumerate(resolve(spec).policy.replicas.schedules):
+        if zone(schedule.time_zone) is None:
+            yield (
+                f"spec.tuning.replicas.schedules[{index}].timeZone: unknown time zone {schedule.time_zone}: "
+                "use an IANA name such as Europe/Berlin"
+            )
+
+
+def spec_of(body: dict[str, Any]) -> AgentDeploymentSpec:
+    """Parse the spec of an object.
+
+    Raises:
+        CliError: The spec is invalid. The message names each invalid field.
+    """
+    try:
+        return parse_spec(body.get("spec") or {})
+    except SpecError as error:
+        raise CliError(f"the manifest is not valid: {error}", exit_code=2) from error
+
+
+def policy_of(body: dict[str, Any]) -> Policy:
+    """Return the policy that the operator would follow for an object, with all defaults filled in.
+
+    Raises:
+        CliError: The spec is invalid.
+    """
+    return resolve(spec_of(body)).policy

@@ -1,0 +1,124 @@
+"""Builds the patch with which the user adds the gate to an adopted Deployment. Pure."""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import Any, Final
+
+from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
+from agentscaler.kube.read.workload_parser import deployment_of
+from agentscaler.kube.watch.store import AgentDeploymentRecord
+from agentscaler.sidecar.args import OPTIONS
+from agentscaler.sidecar.container import GateError, queues_readiness_probe, update_gate
+from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps
+from agentscaler.sidecar.running import args_of, container_fields, difference, sidecar_of, wanted_args
+from agentscaler_cli.inject.first_limit import open_gate
+
+_BY_NAME: Final = frozenset({"containers", "initContainers", "volumes"})
+"""Lists that a strategic merge patch merges by name, and whose order does not matter here."""
+_REMOVE_GATE: Final = "first remove the gate by applying your own manifest again or by running `kubectl rollout undo`"
+
+
+def gate_patch(
+    record: AgentDeploymentRecord, deployment: Body, image: str, config_maps: ConfigMaps = NO_CONFIG_MAPS
+) -> Body:
+    """Return a strategic merge patch for `kubectl patch`.
+
+    Args:
+        record: The AgentDeployment that adopts the Deployment and specifies a gate.
+        deployment: The live Deployment.
+        image: The gate image to use unless the spec names one.
+        config_maps: Those of `needed_config_maps` that could be read.
+
+    Raises:
+        GateError: The Deployment cannot have a gate, or already has one that is up to date.
+    """
+    before = deployment["spec"]["template"]["spec"]
+    after = deepcopy(before)
+    if sidecar_of(before):
+        _update(after, record, image)
+        if after == before:
+            raise GateError(
+                f"Deployment {record.target_name} already has a gate, and the patch has nothing to update."
+                + (f" To apply {names}, {_REMOVE_GATE}." if (names := unfollowed(before, record)) else "")
+            )
+        return {"spec": {"template": {"spec": _changes(before, after)}}}
+    wanted = record.spec_raw.get("container") or deployment_of(deployment).template.agent(settings_name(record))
+    agent = next((each for each in after["containers"] if each["name"] == wanted), None)
+    if agent is None:
+        raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
+    equip(after, agent, record, image, config_maps)
+    open_gate(after, record)
+    return {"spec": {"template": {"spec": _changes(before, after)}}}
+
+
+def unfollowed(pod: Body, record: AgentDeploymentRecord) -> str:
+    """Return the fields of `spec.gate` that the gate of a pod spec does not follow, as a list for a message."""
+    if record.spec is None or record.spec.gate is None:
+        return ""
+    found = difference(args_of(pod), container_fields(pod), record.spec.gate, record.name)
+    return ", ".join(f"spec.gate.{each}" for each in found.fields)
+
+
+def left_unpatched(record: AgentDeploymentRecord, deployment: Body) -> str:
+    """Return a warning about the fields that the patch cannot apply to an existing gate, or an empty string."""
+    pod = deepcopy(deployment["spec"]["template"]["spec"])
+    if not sidecar_of(pod):
+        return ""
+    _update(pod, record, "")
+    names = unfollowed(pod, record)
+    return names and f"The patch does not apply {names}. For that, {_REMOVE_GATE}."
+
+
+def _update(pod: Body, record: AgentDeploymentRecord, image: str) -> None:
+    if record.spec is None or (gate := record.spec.gate) is None:
+        return
+    running = args_of(pod)
+    of_calls = (gate.call_timeout_seconds, gate.max_hold_seconds, gate.max_run_wait_seconds)
+    is_unserved = any(each.partition("/")[0].lower() not in running.provider_urls for each in gate.never_hold or ())
+    if is_unserved or (running.egress_listen is None and any(each is not None for each in of_calls)):
+        raise GateError(
+            f"spec.gate limits provider calls, but the gate in Deployment {record.target_name} has no egress "
+            "proxy for them. Apply your own manifest to remove the gate, and then add the gate again."
+        )
+    wanted = wanted_args(running, gate, record.name)
+    updatable = set(difference(running, "", gate, record.name).updatable) - {"drainSeconds"}  # see `update_gate`
+    if gate.queue_size is None:  # The user may have edited the argument.
+        updatable.discard("queueSize")
+    if queues_readiness_probe(pod, gate):
+        updatable -= {"runs.methods", "runs.paths"}
+    if running.no_inbound and gate.configures_inbound:  # Such a gate exits on the arguments for requests.
+        updatable.clear()
+    if names := [name for name, option in OPTIONS.items() if option.spec_field in updatable]:
+        # An older gate exits on these arguments, so the image is updated with them.
+        _check_image_is_current(record)
+        sidecar_of(pod).update(image=image, args=running.with_options(wanted, names).render())
+    update_gate(pod, gate)
+
+
+def _check_image_is_current(record: AgentDeploymentRecord) -> None:
+    """Reject a status from before the last change of the spec, which still names the running gate's image."""
+    pinned = (record.spec_raw.get("gate") or {}).get("image")
+    if not pinned and record.status.get("observedGeneration") != record.generation:
+        raise GateError(
+            f"The operator has not processed the last change of AgentDeployment {record.name} yet. Check that it is "
+            "running, and try again in a few seconds."
+        )
+
+
+def _changes(before: Body, after: Body) -> Body:
+    names = [name for name in {**before, **after} if before.get(name) != after.get(name)]
+    return {name: _change(name, before.get(name), after.get(name)) for name in names}
+
+
+def _change(name: str, before: Any, after: Any) -> Any:
+    if name in _BY_NAME:
+        known = {each["name"]: each for each in before or ()}
+        changed = [each for each in after if each != known.get(each["name"])]
+        return [{"name": each["name"], **_changes(known.get(each["name"], {}), each)} for each in changed]
+    if isinstance(before, dict) and isinstance(after, dict):
+        return _changes(before, after)
+    # Kubernetes merges only lists of objects. A list of strings is replaced anyway, and cannot hold the directive.
+    if isinstance(before, list) and isinstance(after, list) and all(isinstance(each, dict) for each in before):
+        return [{"$patch": "replace"}, *after]
+    return after

@@ -1,0 +1,106 @@
+"""Makes the objects that refer to the agent's port by number follow it to the gate, or warns about them by name.
+
+The gate takes over the port's name, not its number. A Service therefore gets the name, which also matches the pods
+without a gate during a rollout or a rollback.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from agentscaler.files.manifest_objects import Body, at, title
+from agentscaler.sidecar.args import LISTEN_PORT
+from agentscaler.sidecar.running import args_of
+from agentscaler_cli.inject import mesh_policies, network_policies
+from agentscaler_cli.inject.ports import pod_ports, serves, services_of, target_of, tcp_ports
+from agentscaler_cli.inject.stream import InjectError
+
+POLICY_KINDS: Final = (
+    *("NetworkPolicy", "AuthorizationPolicy", "PeerAuthentication", "Sidecar", "EnvoyFilter", "Server"),
+    *("CiliumNetworkPolicy", "CiliumClusterwideNetworkPolicy", "GlobalNetworkPolicy", "ClusterNetworkPolicy"),
+    *("AdminNetworkPolicy", "BaselineAdminNetworkPolicy"),
+)
+"""The kinds whose rules can name the port of a pod."""
+_PORT_NAME: Final = "gate"
+
+
+def route_to_gate(workload: Body, objects: Sequence[Body], *, was_named: bool) -> Iterator[str]:
+    """Edit the objects that send traffic to a workload with a gate, and yield warnings.
+
+    Args:
+        workload: The object whose pod template has the gate.
+        objects: All objects of the manifests.
+        was_named: Whether the pods without a gate have a name for the agent's port.
+
+    Raises:
+        InjectError: A Service also serves other pods, which would lose their traffic.
+    """
+    args = args_of(workload["spec"]["template"]["spec"])
+    agent_port, gate_port = args.agent_port, args.listen_port
+    declared = next((each for each in pod_ports(workload) if each["containerPort"] == gate_port), None)
+    yield from network_policies.scrape_warning(workload, objects)
+    yield from mesh_policies.scrape_warning(workload, objects)
+    if agent_port is None or declared is None:  # the gate of a queue worker accepts no requests
+        return
+    yield from _follow_in_policies(workload, objects, agent_port, gate_port)
+    services = services_of(workload, objects)
+    for service in services:
+        numeric = [each for each in tcp_ports(service["spec"]) if target_of(each) == agent_port]
+        for each in numeric:
+            each["targetPort"] = declared.setdefault("name", _PORT_NAME)
+            yield from _check_other_pods(service, objects, agent_port, declared["name"])
+        if numeric and not was_named:
+            yield (
+                f"{title(service)} now targets the port name {declared['name']}, which pods from the original manifest "
+                "lack. If such pods are running, the Service has no endpoints until the first new pod is ready. To "
+                f"avoid that, deploy a name for port {agent_port} first, or set spec.gate.portVariable."
+            )
+    targets = {target_of(port) for service in services for port in tcp_ports(service["spec"])}
+    if not targets & {gate_port, declared.get("name")}:
+        yield (
+            f"No Service in the input sends traffic to the gate of {title(workload)}. Use "
+            f"{declared.get('name', gate_port)} as the targetPort of your Service. Requests to port {agent_port} of a "
+            "pod bypass the gate."
+        )
+
+
+def _follow_in_policies(workload: Body, objects: Sequence[Body], agent_port: int, gate_port: int) -> Iterator[str]:
+    has_moved = gate_port == LISTEN_PORT  # Otherwise the gate has the old number, and the agent a new one.
+    old, new = (agent_port, gate_port) if has_moved else (gate_port, agent_port)
+    if has_moved:
+        yield from network_policies.follow(workload, objects, old, new)
+    yield from mesh_policies.follow(workload, objects, old, new, only_tighten=not has_moved)
+    for each in objects:
+        is_understood = network_policies.is_network_policy(each) or mesh_policies.is_followed(each, workload)
+        if each["kind"] in POLICY_KINDS and not is_understood and _names(each, old) and not _names(each, new):
+            yield f"{title(each)} names port {old}. If it applies to {title(workload)}, give it port {new} too."
+    what = "receives requests on" if has_moved else "can also be reached, past the gate, on"
+    yield (
+        f"{title(workload)} now {what} port {new}. Rules for port {old} in policies outside the input do not match "
+        "that port, not even DENY rules. Update them."
+    )
+
+
+def _names(policy: Body, port: int) -> bool:
+    return re.search(rf"(?<![\w.]){port}(?![\w.])", json.dumps([policy.get("spec"), policy.get("specs")])) is not None
+
+
+def _check_other_pods(service: Body, objects: Sequence[Body], port: int, name: str) -> Iterator[str]:
+    """Check that the Service still reaches every other workload, now that it targets a name."""
+    for other in objects:
+        if not at(other, "spec", "template") or not serves(service, other):
+            continue
+        ports = pod_ports(other)
+        named = {each["containerPort"] for each in ports if each.get("name") == name}
+        if named & {port, LISTEN_PORT}:
+            continue
+        if named or not ports or any(each["containerPort"] == port for each in ports):
+            raise InjectError(
+                f"{title(service)} must target the port name {name} to reach the gate, but it also selects "
+                f"{title(other)}, whose port {port} does not have that name: declare it with the same name in both, "
+                "or set spec.gate.portVariable"
+            )
+        yield f"{title(service)} no longer reaches {title(other)}. If that has port {port}, name the port {name}."

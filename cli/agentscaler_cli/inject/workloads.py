@@ -1,0 +1,288 @@
+"""Finds the named workloads in manifests, adds the gate to them and removes their `replicas`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import Final
+
+from agentscaler import __version__
+from agentscaler.api.agent import agent as default_agent
+from agentscaler.api.crd import KIND
+from agentscaler.api.gate import Gate
+from agentscaler.api.spec import AgentDeploymentSpec
+from agentscaler.api.target import DEFAULT_KIND
+from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
+from agentscaler.kube.manifests.owned_objects import SETTINGS_VOLUME, WORKERS_KEY, equip, settings_name
+from agentscaler.kube.read.conflicts import replicas_mode
+from agentscaler.kube.watch.store import AgentDeploymentRecord, project
+from agentscaler.policy.choices import workers_variable
+from agentscaler.sidecar.container import GateError
+from agentscaler.sidecar.egress import assumed_url_warning, assumed_variables
+from agentscaler.sidecar.env_from import needed_config_maps, unread_warning
+from agentscaler.sidecar.running import args_of, sidecar_of
+from agentscaler_cli.inject import suitability
+from agentscaler_cli.inject.first_limit import open_gate, throttling_warning
+from agentscaler_cli.inject.gate_patch import unfollowed
+from agentscaler_cli.inject.ports import names_of, served_port, tcp_ports
+from agentscaler_cli.inject.stream import InjectError, Stream
+from agentscaler_cli.inject.traffic import POLICY_KINDS, route_to_gate
+from agentscaler_gate.defaults import WORKERS
+
+DEFAULT_IMAGE: Final = f"agentscaler.dev/operator:{__version__}"
+GRACE_SECONDS: Final = 600
+"""The grace period of a pod with a gate, unless it has one. The pod terminates as soon as its runs have finished."""
+
+_KUBERNETES_GRACE_SECONDS: Final = 30
+_AUTOSCALERS: Final = ("HorizontalPodAutoscaler", "ScaledObject")
+_KINDS: Final = (
+    *WORKLOADS,
+    *_AUTOSCALERS,
+    KIND,
+    "Service",
+    "DaemonSet",
+    *POLICY_KINDS,
+    *suitability.KINDS,
+    suitability.CLAIM,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """What to inject, and where."""
+
+    names: Sequence[str] = ()
+    """Workloads as NAME or KIND/NAME. If empty, those that the AgentDeployments refer to."""
+    namespace: str | None = None
+    agent_deployments: Sequence[Body] = ()
+    """They take precedence over those in the manifests."""
+    image: str | None = None
+    """The gate's image, unless `spec.gate.image` is set."""
+    grace_seconds: int | None = None
+
+
+def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
+    """Return the edited manifests and the warnings about them.
+
+    Raises:
+        InjectError: A workload is missing, ambiguous or cannot have the gate, or its AgentDeployment is invalid.
+    """
+    stream = Stream(text, _KINDS)
+    objects = stream.objects()
+    if "envFrom" in text:
+        with suppress(InjectError):  # ConfigMaps are only read, so one that cannot be parsed rejects nothing.
+            objects += Stream(text, ("ConfigMap",)).objects()
+    adopting = [*options.agent_deployments, *(each for each in objects if each["kind"] == KIND)]
+    warnings: list[str] = []
+    for name in options.names or _adopted_names(adopting):
+        workload = _find(name, options.namespace, objects)
+        try:
+            warnings += _inject(workload, _record(workload, adopting, options), objects, options)
+        except GateError as error:
+            raise InjectError(f"{title(workload)}: {error}") from error
+        except (AttributeError, KeyError, TypeError) as error:  # manifests have no schema until they are applied
+            raise InjectError(
+                f"{title(workload)} or an object that refers to its port has a missing field or a value of the wrong "
+                f"type ({error}): find it with `kubectl apply --dry-run=server`"
+            ) from error
+    return stream, list(dict.fromkeys(warnings))
+
+
+def short_grace_warning(pod: Body) -> str | None:
+    """Return a warning if the grace period of a pod spec is unlikely to cover a run."""
+    grace = pod.get("terminationGracePeriodSeconds", _KUBERNETES_GRACE_SECONDS)
+    if grace is not None and grace > _KUBERNETES_GRACE_SECONDS:
+        return None
+    return (
+        f"terminationGracePeriodSeconds is {_KUBERNETES_GRACE_SECONDS if grace is None else grace}, so runs that need "
+        "longer to finish are cut off when a pod terminates. Set it higher than your longest run."
+    )
+
+
+def _adopted_names(adopting: Sequence[Body]) -> list[str]:
+    names = [f"{_kind(ref)}/{ref.get('name')}" for each in adopting if (ref := _reference(each))]
+    if not names:
+        raise InjectError("no workload is selected: pass --deployment NAME, or an AgentDeployment with scaleTargetRef")
+    return list(dict.fromkeys(names))
+
+
+def _find(wanted: str, namespace: str | None, objects: Sequence[Body]) -> Body:
+    kind, _, name = wanted.rpartition("/")
+    kinds = [each for each in WORKLOADS if not kind or kind.lower().removesuffix("s") == each.lower()]
+    if not kinds:
+        raise InjectError(f"{wanted}: the kind {kind} is not supported: use one of {', '.join(WORKLOADS)}")
+    workloads = [each for each in objects if each["kind"] in WORKLOADS]
+    found = [each for each in workloads if each["kind"] in kinds and name_of(each) == name]
+    found = [each for each in found if not namespace or namespace_of(each) in {"", namespace}]
+    if len(found) > 1:
+        raise InjectError(
+            f"{wanted} matches {' and '.join(map(title, found))}: select one with KIND/NAME or --namespace"
+        )
+    if not found:
+        place = f" in namespace {namespace}" if namespace else ""
+        remedy = (
+            f"pass --deployment with one of these: {', '.join(map(title, workloads))}"
+            if workloads
+            else "pipe rendered manifests into the command, such as the output of `helm template`"
+        )
+        raise InjectError(f"the input has no {' or '.join(kinds)} named {name}{place}: {remedy}")
+    return found[0]
+
+
+def _reference(body: Body) -> Body:
+    reference = at(body, "spec", "scaleTargetRef")
+    return reference if isinstance(reference, dict) else {}
+
+
+def _kind(reference: Body) -> str:
+    return str(reference.get("kind") or DEFAULT_KIND)
+
+
+def _refers_to(body: Body, workload: Body) -> bool:
+    reference = _reference(body)
+    same = (_kind(reference), reference.get("name")) == (workload["kind"], name_of(workload))
+    return same and same_namespace(body, workload)
+
+
+def _record(workload: Body, adopting: Sequence[Body], options: Options) -> AgentDeploymentRecord:
+    """Return the workload's AgentDeployment. Without one, assume `gate: {}` and the workload's name."""
+    body = next((each for each in adopting if _refers_to(each, workload)), None)
+    if body is None and options.agent_deployments and len(options.names) == 1:
+        raise InjectError(
+            f"{', '.join(map(title, options.agent_deployments))} does not refer to {title(workload)}: correct its "
+            "spec.scaleTargetRef"
+        )
+    source = body or {"metadata": {"name": name_of(workload)}}
+    metadata = {"name": name_of(source), "namespace": namespace_of(workload), "uid": "", "resourceVersion": ""}
+    record = project({**source, "metadata": metadata})
+    if body is None:
+        return replace(record, spec=AgentDeploymentSpec.model_construct(gate=Gate()))
+    if record.invalid or not record.name:
+        raise InjectError(f"{title(body)} is not valid: {record.invalid or 'metadata.name: set a name'}")
+    return record
+
+
+def _inject(workload: Body, record: AgentDeploymentRecord, objects: Sequence[Body], options: Options) -> Iterator[str]:
+    owner = _template_owner(workload, objects)
+    pod = at(owner, "spec", "template", "spec")
+    if not at(pod, "containers"):
+        raise InjectError(f"{title(owner)} has no spec.template.spec.containers: pass a complete manifest, not a patch")
+    workload["spec"].pop("replicas", None)
+    if options.grace_seconds is not None:
+        pod["terminationGracePeriodSeconds"] = options.grace_seconds
+    if sidecar_of(pod):
+        yield f"{title(owner)} already has a gate, which is left as it is. To change it, start from the original."
+        if record.spec_raw and (names := unfollowed(pod, record)):
+            yield f"The gate of {title(owner)} does not follow {names}."
+        yield from route_to_gate(owner, objects, was_named=True)
+    else:
+        yield from _equip(owner, record, objects, options)
+    yield from suitability.volume_warnings(owner, objects)
+    if warning := short_grace_warning(pod):
+        yield f"{title(owner)}: {warning} The option --grace-seconds does that."
+    for each in objects:
+        if each["kind"] in _AUTOSCALERS and _refers_to(each, workload) and replicas_mode(record) != "Off":
+            yield f"{title(each)} scales {title(workload)}. The operator sets no replica count until you remove it."
+
+
+def _template_owner(workload: Body, objects: Sequence[Body]) -> Body:
+    """Return the object with the pod template. A Rollout can take it from a Deployment."""
+    reference = at(workload, "spec", "workloadRef")
+    if reference is None:
+        return workload
+    try:
+        return _find(f"{reference['kind']}/{reference['name']}", namespace_of(workload), objects)
+    except InjectError:
+        raise InjectError(
+            f"{title(workload)} takes its pod template from {reference['kind']} {reference['name']}: add that "
+            "Deployment to the input"
+        ) from None
+
+
+def _equip(owner: Body, record: AgentDeploymentRecord, objects: Sequence[Body], options: Options) -> Iterator[str]:
+    assert record.spec is not None
+    pod, agent, gate = owner["spec"]["template"]["spec"], _agent(owner, record), record.spec.gate
+    _pass_worker_count(owner, agent, record)
+    if pod.get("terminationGracePeriodSeconds") is None and (grace := _grace_seconds(record.spec)):
+        pod["terminationGracePeriodSeconds"] = grace
+    if gate is None:
+        equip(pod, agent, record, "")
+        yield f"AgentDeployment {record.name} has no spec.gate, so {title(owner)} gets its settings but no gate."
+        return
+    if gate.port is None and gate.inbound is not False and (port := served_port(owner, agent, objects)) is not None:
+        gate = gate.model_copy(update={"port": port})
+    if gate.inbound is not False:
+        yield from _check_suitability(owner, agent, gate.port, objects, record)
+    image = gate.image or options.image or at(dict(record.status), "gate", "image")
+    if not image:
+        yield f"The gate's image is {DEFAULT_IMAGE}. If your cluster cannot pull it, pass the operator's with --image."
+    was_named = gate.port in names_of(agent)
+    beside = (each for each in objects if each["kind"] == "ConfigMap" and same_namespace(each, owner))
+    record = replace(record, spec=record.spec.model_copy(update={"gate": gate}))
+    config_maps = {name_of(each): each.get("data") or {} for each in beside}
+    equip(pod, agent, record, image or DEFAULT_IMAGE, config_maps)
+    open_gate(pod, record)
+    if not record.spec_raw:
+        yield (
+            f"No AgentDeployment was given for {title(owner)}, so its gate ignores your spec.gate, and limits each pod "
+            f"to {WORKERS} concurrent runs until the operator sets a limit. Pass the file with --agent-deployment."
+        )
+    elif warning := throttling_warning(pod, record):
+        yield warning
+    if warning := unread_warning(needed_config_maps(owner["spec"]["template"], gate), config_maps):
+        yield warning
+    yield from route_to_gate(owner, objects, was_named=was_named)
+    if variables := assumed_variables(args_of(pod)):
+        yield assumed_url_warning(variables)
+
+
+def _grace_seconds(spec: AgentDeploymentSpec) -> int | None:
+    """Return the grace period for a pod that has none, or None if nothing suggests one."""
+    longest_job = spec.jobs.max_duration_seconds if spec.jobs is not None else None
+    seconds = longest_job + _KUBERNETES_GRACE_SECONDS if longest_job else None
+    return seconds if spec.gate is None else (seconds or GRACE_SECONDS) + (spec.gate.drain_seconds or 0)
+
+
+def _pass_worker_count(owner: Body, agent: Body, record: AgentDeploymentRecord) -> None:
+    """Set `tuning.workers.variable` from the settings. The operator restarts only Deployments when it changes."""
+    if (name := workers_variable(record.spec)) and owner["kind"] == "Deployment":
+        source = {"configMapKeyRef": {"name": settings_name(record), "key": WORKERS_KEY}}
+        # It comes first, so that the other variables can refer to it.
+        others = [each for each in agent.get("env") or () if each["name"] != name]
+        agent["env"] = [{"name": name, "valueFrom": source}, *others]
+
+
+def _check_suitability(
+    owner: Body, agent: Body, port: int | None, objects: Sequence[Body], record: AgentDeploymentRecord
+) -> Iterator[str]:
+    """Refuse a port that needs HTTP/2 or TLS, and the default gate for a queue worker. An explicit one only warns."""
+    port = port or next((each["containerPort"] for each in tcp_ports(agent)), None)
+    if port is not None:
+        yield from suitability.check_protocol(owner, agent, port, objects)
+    sign = suitability.worker_sign(owner, agent, port, objects)
+    if sign and not record.spec_raw:  # no AgentDeployment was given
+        raise InjectError(
+            f"container {agent['name']} of {title(owner)} {sign}: pass its AgentDeployment with --agent-deployment, "
+            "and set spec.gate.port there, or omit spec.gate if it is a queue worker"
+        )
+    if sign and port is not None and at(dict(record.spec_raw), "gate", "port") is None:
+        yield (
+            f"Container {agent['name']} of {title(owner)} {sign}. A queue worker would keep taking jobs while the "
+            "gate delays its SIGTERM: set spec.gate.inbound to false, or omit spec.gate. Otherwise set spec.gate.port."
+        )
+
+
+def _agent(owner: Body, record: AgentDeploymentRecord) -> Body:
+    template = owner["spec"]["template"]
+    containers: dict[str, Body] = {each["name"]: each for each in template["spec"]["containers"]}
+    mounts = {name: {each["name"] for each in body.get("volumeMounts") or ()} for name, body in containers.items()}
+    reading = [name for name in containers if SETTINGS_VOLUME in mounts[name]]
+    annotations = at(template, "metadata", "annotations")
+    name = record.spec_raw.get("container") or default_agent(list(containers), annotations, reading)
+    if name not in containers:
+        raise InjectError(
+            f"{title(owner)} has no container {name}: set spec.container of AgentDeployment {record.name} to one of "
+            f"{', '.join(containers)}"
+        )
+    return containers[name]

@@ -1,0 +1,496 @@
+"""`agentscaler explain`: the latest decision, the constraints on it, and the data behind it."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from rich.console import Group, RenderableType
+from rich.padding import Padding
+from rich.table import Table
+from rich.text import Text
+
+from agentscaler.catalog.signals import CATALOGUE, ESSENTIAL
+from agentscaler.core.estimators.demand.routing import SEPARATE_QUEUES
+from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
+from agentscaler.core.explanation.pod_size import PodSize
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import ControllerState, PodLimit
+from agentscaler.core.model.wording import counted
+from agentscaler.stored import stored_state
+from agentscaler_cli.common.formatting import (
+    DASH,
+    age,
+    clock,
+    coloured,
+    format_bytes,
+    only_status,
+    plain_table,
+    quantity,
+    sentence,
+    unix,
+)
+from agentscaler_cli.inspection.explain_capacity import calls_chart, capacity_rows, curve_chart, unseen_calls_rows
+from agentscaler_cli.inspection.metrics import metric_lines
+from agentscaler_cli.inspection.objectives import ObjectiveRow, objective_rows, objective_table
+from agentscaler_cli.inspection.pod_size import TITLE, size_lines, size_of
+
+_SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
+_RECENT_CHANGES = 5
+_MIN_BATCH_RUNS = 5
+_MIN_SPIKE_BYTES = 2**20
+_NORMAL_IS_TRUE = {
+    "Ready",
+    "AbleToScale",
+    "ScalingActive",
+    "MetricsAvailable",
+    "Delivered",
+    "NativeSettings",
+    "QueueShared",
+    "ObjectivesMet",
+}
+"""Every other condition names a problem."""
+_SHOWN_FIRST = {"Stalled", "Bypassed"}
+"""With these conditions, the decision is misleading: it is not carried out, or it rests on a part of the load."""
+
+
+@dataclass(frozen=True, slots=True)
+class SignalRow:
+    """A signal at the time of the decision. Times are Unix seconds."""
+
+    name: str
+    value: float | str | None
+    health: str
+    observed_at: float | None
+    derived: bool = False
+    """Whether it is estimated from completed runs because the agent exports no gauge."""
+
+
+@dataclass(frozen=True, slots=True)
+class ConstraintRow:
+    """A constraint on a setting, and the value at which it holds the setting."""
+
+    knob: str
+    limit: str
+    value: int
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class StepRow:
+    """One rule's change to the proposed value of a setting."""
+
+    rule: str
+    knob: str
+    before: Any
+    after: Any
+    message: str
+
+
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """Everything shown about one decision. `at` is in Unix seconds, or None if there is no decision yet."""
+
+    name: str
+    at: float | None
+    diagnosis: str
+    reason: str
+    summary: str
+    signals: tuple[SignalRow, ...]
+    steps: tuple[StepRow, ...]
+    conditions: tuple[dict[str, Any], ...]
+    moves: tuple[dict[str, Any], ...]
+    """`status.records`: the latest decisions that changed a setting, newest first."""
+    whole: bool
+    """Whether the source is the operator's full decision record, not only the status."""
+    repeated_at: float | None = None
+    """When a resting service last repeated the decision; None unless it rests."""
+    needed: int | None = None
+    """Replicas that the load needs, before constraints."""
+    limits: tuple[ConstraintRow, ...] | None = None
+    """For each setting, the binding constraint and then those behind it. None in records of older versions."""
+    replicas: int | None = None
+    hpa_replicas: int | None = None
+    demand_runs: float | None = None
+    forecast: dict[str, Any] | None = None
+    """The load figures, under the keys that `stored.legacy_keys` defines."""
+    margin_runs: float | None = None
+    note: str = ""
+    effective: Mapping[str, Any] = field(default_factory=dict)
+    """`status.effective`: the spec with all defaults filled in."""
+    last_move: Explanation | None = None
+    """The latest decision that changed a setting, if this one changes nothing."""
+    held: str = ""
+    """Why the decided replica count was not applied; empty if it was."""
+    state: ControllerState | None = None
+    """The controller state, which holds the learned values; None before the first decision."""
+    size: PodSize | None = None
+    """None without a decision record, because the status is not updated while a service is at rest."""
+    has_pods: bool = True
+    objectives: tuple[ObjectiveRow, ...] = ()
+    metrics: Sequence[RenderableType] = ()
+    """The metric of each input, if the status names them."""
+
+
+def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
+    """Build an explanation from the status alone, without constraints. `missing` says why there is no record."""
+    status = body.get("status") or {}
+    last = status.get("lastDecision") or {}
+    signals = [
+        SignalRow(
+            each["name"], each.get("value"), each["health"], unix(each.get("observedAt")), each.get("derived", False)
+        )
+        for each in status.get("signals") or ()
+    ]
+    return Explanation(
+        name=_name(body),
+        at=unix(last.get("at")),
+        diagnosis=str(status.get("diagnosis", "Unknown")),
+        reason=str(last.get("reason", DASH)),
+        summary=str(last.get("summary", _undecided(status))),
+        signals=tuple(signals),
+        steps=(),
+        conditions=tuple(status.get("conditions") or ()),
+        moves=tuple(status.get("records") or ()),
+        whole=False,
+        note=missing,
+        objectives=objective_rows(status),
+        has_pods=status.get("replicas") != 0,
+        metrics=metric_lines(body),
+        state=stored_state.stored(status) if "core" in (status.get("memory") or {}) else None,
+        effective=status.get("effective") or {},
+    )
+
+
+def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, Any] | None = None) -> Explanation:
+    """Build an explanation from the operator's full decision record.
+
+    Args:
+        body: The AgentDeployment.
+        record: The record of the latest decision.
+        moved: The record of the latest decision that changed a setting, if the operator still has it.
+    """
+    decision, observation = record["decision"], record["observation"]
+    status = body.get("status") or {}
+    signals = [
+        SignalRow(name, each.get("value"), each["health"], each.get("observed_at"), each.get("derived", False))
+        for name, each in observation["signals"].items()
+    ]
+    steps = [
+        StepRow(each["rule"], each["knob"], each["before"], each["after"], each["message"])
+        for each in decision["steps"]
+    ]
+    kept = decision.get("kept")
+    limits = None
+    if kept is not None:
+        limits = tuple(ConstraintRow(each["knob"], each["limit"], each["value"], each["message"]) for each in kept)
+    return Explanation(
+        name=_name(body),
+        at=float(record.get("now") or observation["evaluated_at"]),
+        diagnosis=str(decision["diagnosis"]),
+        reason=str(decision["reason"]),
+        summary=str(decision["summary"]),
+        signals=tuple(signals),
+        steps=tuple(steps),
+        conditions=tuple(status.get("conditions") or ()),
+        moves=tuple(status.get("records") or ()),
+        whole=True,
+        repeated_at=record.get("repeated_at"),
+        needed=decision.get("needed"),
+        limits=limits,
+        replicas=decision["settings"]["replicas"],
+        hpa_replicas=decision.get("hpa_replicas"),
+        demand_runs=decision.get("demand_runs"),
+        forecast=decision.get("forecast"),
+        margin_runs=decision.get("margin_runs"),
+        effective=status.get("effective") or {},
+        last_move=from_record(body, moved) if moved is not None and moved["now"] != record["now"] else None,
+        held=str(record.get("held") or ""),
+        state=stored_state.decode({**decision["memory"], "version": record.get("memory_version")}),
+        size=size_of(record),
+        objectives=objective_rows(status, record),
+        has_pods=status.get("replicas") != 0,
+        metrics=metric_lines(body),
+    )
+
+
+def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
+    """Render the explanation, from the decision and its binding constraint down to the raw signals."""
+    moment = time.time() if now is None else now
+    when = "" if e.at is None else f"  decided {age(moment - e.at)} ago, at {clock(e.at)}"
+    if e.repeated_at is not None:
+        when += f", repeated {age(moment - e.repeated_at)} ago"
+    parts: list[RenderableType] = [Text.assemble((e.name, "bold"), when)]
+    if e.note:
+        parts.append(only_status(e.note))
+    urgent = (each for each in e.conditions if each["type"] in _SHOWN_FIRST and each["status"] == "True")
+    parts += [Text(f"{each['type']} ({each['reason']}): {each['message']}", style="yellow") for each in urgent]
+    sections: dict[str, Sequence[RenderableType]] = {
+        "Objectives": [objective_table(e.objectives)] if e.objectives else [],
+        "Decision": _decision(e, moment),
+        "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
+        "Load": _labelled([("Diagnosis", coloured(e.diagnosis)), *_load(e), *_scrapes(e), *_queue(e), *_provider(e)]),
+        "Learned": _labelled(_learned(e, e.state)) if e.state is not None else [],
+        "Open provider calls by concurrency": calls_chart(e.state.capacity) if e.state is not None else [],
+        "Run time by concurrency": curve_chart(e.state.capacity) if e.state is not None else [],
+        TITLE: size_lines(e.size) if e.size is not None else [],
+        "Conditions": [_conditions(e, full=full)],
+        "Recent changes": [_changes(e, moment, full=full)] if e.moves else [],
+        "Effective configuration": [Text(line) for line in _configuration(e.effective, full=full)],
+        "Metrics": e.metrics,
+        "Signals": [_signals(e, moment, full=full)],
+    }
+    for title, content in sections.items():
+        if content:
+            parts += [Text(f"\n{title}", style="bold"), *map(_indented, content)]
+    return Group(*parts)
+
+
+def _decision(e: Explanation, now: float) -> list[RenderableType]:
+    lines: list[RenderableType] = [Text(e.summary if e.at is None else f"{e.summary} ({e.reason})")]
+    if e.held:
+        lines.append(Text(sentence(f"Not applied: {e.held}"), style="yellow"))
+    lines += _constraints(e.limits or ())
+    if e.needed is not None and e.needed != e.replicas:
+        lines.append(Text(f"The load alone needs {counted(e.needed, 'replica')}; the desired count is {e.replicas}."))
+    if e.hpa_replicas is not None:
+        hpa = counted(e.hpa_replicas, "replica")
+        lines.append(Text(f"For comparison, an HPA that targets 70% busy workers would request {hpa}."))
+    last = e.last_move
+    # The operator can be ahead of the status, from which the table of recent changes is read.
+    if last is not None and last.at is not None and not (e.moves and e.moves[0]["summary"] == last.summary):
+        lines.append(Text(f"Last change, {age(now - last.at)} ago: {last.summary} ({last.reason})"))
+    return lines
+
+
+def _constraints(limits: Sequence[ConstraintRow]) -> list[RenderableType]:
+    """Describe the binding constraint of each setting, then those that would apply without it."""
+    lines: list[RenderableType] = []
+    for setting in dict.fromkeys(each.knob for each in limits):
+        first, *others = [each for each in limits if each.knob == setting]
+        shown = format_bytes if setting == "cache" else str
+        lines.append(
+            Text(sentence(f"{setting.capitalize()} held at {shown(first.value)} by {first.limit}: {first.message}"))
+        )
+        lines += [
+            _indented(Text(sentence(f"Without that, held at {shown(each.value)} by {each.limit}: {each.message}")))
+            for each in others
+        ]
+    return lines
+
+
+def _load(e: Explanation) -> list[tuple[str, str]]:
+    """Describe the load that the decision was based on."""
+    if e.demand_runs is None:
+        return []
+    rows, forecast, horizon = [], e.forecast, ""
+    if forecast is not None:
+        horizon = f" in {forecast['lead_seconds']:.0f} s"
+        duration = f", {forecast['service_seconds']:.3g} s each on average" if forecast["service_seconds"] else ""
+        is_unknown = not forecast["arrival_rate"] and not _is_trusted(e, SignalName.REQUEST_RATE_60)
+        rate = "unknown" if is_unknown else f"{forecast['arrival_rate']:.3g} runs/s"
+        rows += [
+            ("Runs now", f"{forecast['busy_runs']:.4g} in flight, {forecast['queued_runs']:.4g} queued"),
+            ("Throughput", f"{rate}{duration}"),
+        ]
+    rows.append(("Forecast", f"{e.demand_runs:.1f} concurrent runs{horizon}, when a new pod could be ready"))
+    if e.margin_runs is not None:
+        rows.append(("Headroom", f"{e.margin_runs:.1f} workers above the sustained load"))
+    return rows
+
+
+def _is_trusted(e: Explanation, name: SignalName) -> bool:
+    return any(each.name == name and each.health in {"Fresh", "Idle"} for each in e.signals)
+
+
+def _fresh(e: Explanation) -> dict[str, float]:
+    return {each.name: float(each.value or 0) for each in e.signals if each.health == "Fresh"}
+
+
+def _scrapes(e: Explanation) -> list[tuple[str, str]]:
+    """Describe the wait that the scrapes of a service without a gate show."""
+    fresh = _fresh(e)
+    findings: list[str] = []
+    if (wait := fresh.get(SignalName.SCRAPE_WAIT)) is not None:
+        findings.append(f"{quantity(SignalName.SCRAPE_WAIT, wait)} on average")
+    if pods := fresh.get(SignalName.TARGETS_TIMED_OUT):
+        findings.append(f"the latest scrape of {counted(round(pods), 'pod')} timed out")
+    if not findings:
+        return []
+    meaning = "A scrape on the agent's port waits in the same queue as a run, before the agent's timer starts."
+    return [("Scrape wait", f"{'; '.join(findings)}. {meaning}")]
+
+
+def _queue(e: Explanation) -> list[tuple[str, str]]:
+    """Describe what the gates have found in their queues."""
+    fresh, rows = _fresh(e), []
+    queued, top = fresh.get(SignalName.QUEUE_DEPTH, 0), fresh.get(SignalName.TOP_CALLER_QUEUE_DEPTH, 0)
+    if top >= _MIN_BATCH_RUNS and top > queued / 2 > 0:
+        share = f"{min(top, queued):.0f} of {queued:.0f} queued runs"
+        rows.append(("Clients", f"one client per pod holds {share}; clients with fewer runs go first"))
+    outcomes = {
+        SignalName.EXTRA_RUN_RATE: "started {} above the limit",
+        SignalName.DEADLOCK_REJECTED_RATE: "rejected {}",
+    }
+    done = [
+        text.format(counted(max(round(fresh[name] * CATALOGUE[name].window), 1), "run"))
+        for name, text in outcomes.items()
+        if fresh.get(name)
+    ]
+    if done:
+        why = "because all workers were stalled by nested runs or by long, silent calls"
+        remedy = "If the agent calls its own Service, let it call its own port instead"
+        rows.append(("Nested runs", f"in the last 10 minutes, gates {' and '.join(done)}, {why}. {remedy}."))
+    return rows
+
+
+def _provider(e: Explanation) -> list[tuple[str, str]]:
+    """Describe the use of the model providers."""
+    fresh, rows = _fresh(e), []
+    if tokens := fresh.get(SignalName.TOKEN_RATE):
+        rows.append(("Tokens", f"{60 * tokens:,.0f} per minute"))
+    if share := fresh.get(SignalName.PROVIDER_WAIT_RATIO):
+        rows.append(("Provider", f"queued runs waited for it during {share:.0%} of the last minute"))
+    return rows
+
+
+def _learned(e: Explanation, state: ControllerState) -> list[tuple[str, str]]:
+    """Describe what the operator has measured about the service."""
+    startup, footprint = state.startup, state.footprint
+    default = "" if startup.seen_at else " (assumed; no pod start has been measured yet)"
+    rows = list(unseen_calls_rows(state.capacity, {each.limit for each in e.limits or ()}))
+    rows.append(("Memory per run", _run_memory(footprint.run_bytes)))
+    if footprint.run_bytes and footprint.excess_bytes >= max(footprint.run_bytes, _MIN_SPIKE_BYTES):
+        rows.append(("Memory spike", f"up to {format_bytes(footprint.excess_bytes)} more than expected in one pod"))
+    if state.pod_limit.most_workers < PodLimit.most_workers:
+        why = "because pods were OOMKilled; it rises after a release or with a higher memory limit"
+        rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, {why}"))
+    if state.routing.stranded_share >= SEPARATE_QUEUES:
+        rows.append(("Routing", "runs queue at one pod while others have idle workers, so each pod gets more headroom"))
+    reported = next((each.value for each in e.signals if each.name == SignalName.WORKER_LIMIT), None)
+    workers = (state.settings and state.settings.workers) or int(float(reported or 0))
+    return [*capacity_rows(state, e.effective, workers), *rows, ("Pod startup", f"{startup.seconds:.0f} s{default}")]
+
+
+def _signals(e: Explanation, now: float, *, full: bool) -> RenderableType:
+    shown = plain_table("SIGNAL", "VALUE", "HEALTH", "AGE")
+    for signal in e.signals:
+        is_expected = not e.has_pods and signal.health in {"Empty", "Stale"}
+        if not full and (is_expected or not _is_informative(signal)):
+            continue
+        seen = signal.observed_at
+        shown.add_row(
+            f"{signal.name}{' (derived)' if signal.derived else ''}",
+            quantity(signal.name, signal.value),
+            coloured(signal.health),
+            DASH if seen is None else age((now if not e.whole or e.at is None else e.at) - seen),
+        )
+    if not e.signals:
+        return Text("None yet.")
+    return shown if shown.row_count else Text("All signals are zero or do not apply. Use --full to show them.")
+
+
+def _is_informative(signal: SignalRow) -> bool:
+    """Return False for a signal that is zero, and for an optional one that the service does not export."""
+    if signal.health == "Empty":
+        return signal.name in ESSENTIAL
+    return signal.health != "Idle" and (signal.health != "Fresh" or bool(float(signal.value or 0)))
+
+
+def _steps(e: Explanation) -> RenderableType:
+    if not e.steps:
+        return Text("No rule proposed a change.")
+    shown = plain_table("SETTING", "RULE", "FROM", "TO", "WHY")
+    for setting in _SETTING_NAMES:
+        for step in e.steps:
+            if step.knob == setting:
+                shown.add_row(setting, step.rule, _or_dash(step.before), _or_dash(step.after), step.message)
+    return shown
+
+
+def _conditions(e: Explanation, *, full: bool) -> RenderableType:
+    shown = plain_table("TYPE", "STATUS", "REASON", "MESSAGE")
+    first_with_message: dict[str, str] = {}
+    for each in e.conditions:
+        normal = "True" if each["type"] in _NORMAL_IS_TRUE else "False"
+        if each["status"] != normal or each["type"] == "Ready" or full:
+            style = "green" if each["status"] == normal else "yellow"
+            first = first_with_message.setdefault(each["message"], each["type"])
+            message = each["message"] if first == each["type"] else f"Same as {first}."
+            shown.add_row(each["type"], Text(each["status"], style), each["reason"], message)
+    return shown if shown.row_count else Text("None yet.")
+
+
+def _changes(e: Explanation, now: float, *, full: bool) -> RenderableType:
+    shown = plain_table("AGE", "REASON", "DECISION")
+    for each in e.moves if full else e.moves[:_RECENT_CHANGES]:
+        at = unix(each.get("at"))
+        shown.add_row(DASH if at is None else age(now - at), each["reason"], each["summary"])
+    return shown
+
+
+def _configuration(effective: Mapping[str, Any], *, full: bool) -> list[str]:
+    """List the objectives, bounds and initial values, including the framework's defaults."""
+    framework = effective.get("framework", "generic")
+    limits = list((effective.get("delivery") or {}).get("limits") or ())
+    if not effective or (framework == "generic" and not full):
+        return limits
+    lines = [f"framework {framework}" + _file(effective.get("delivery") or {})]
+    lines += [f"{name}: {_range(value)}" for name, value in (effective.get("objectives") or {}).items()]
+    for setting, values in (effective.get("tuning") or {}).items():
+        if isinstance(values, dict):
+            lines.append(f"{setting}: {_range(values)}")
+    unavailable = (effective.get("signals") or {}).get("unavailable") or {}
+    lines += [f"not in the framework's own metrics: {signal} ({why})" for signal, why in unavailable.items()]
+    return lines + limits
+
+
+def _file(delivery: Mapping[str, Any]) -> str:
+    if "file" not in delivery:
+        return ""
+    base = delivery.get("baseConfigMap")
+    start = f" on top of {base['key']} of ConfigMap {base['name']}" if base else ""
+    return f", settings in {delivery['file']}{start}"
+
+
+def _range(values: Mapping[str, Any]) -> str:
+    """Format a setting or an objective on one line, with nested values after their key."""
+    inner = [f"{name} {_range(value)}" for name, value in values.items() if isinstance(value, dict)]
+    plain = [f"{name} {value}" for name, value in values.items() if not isinstance(value, dict | list)]
+    return ", ".join([*plain, *inner])
+
+
+def _undecided(status: dict[str, Any]) -> str:
+    """Say why the status has no decision."""
+    if status.get("conditions"):
+        return "No decision has been applied yet. The conditions below say why."
+    return "No decision yet. Check that the operator is running and watches this namespace."
+
+
+def _labelled(rows: Sequence[tuple[str, RenderableType]]) -> list[RenderableType]:
+    grid = Table.grid(padding=(0, 2, 0, 0))
+    grid.add_column(no_wrap=True)
+    grid.add_column()
+    for label, value in rows:
+        grid.add_row(f"{label}:", value)
+    return [grid]
+
+
+def _indented(content: RenderableType) -> Padding:
+    return Padding(content, (0, 0, 0, 2), expand=False)
+
+
+def _run_memory(run_bytes: float) -> str:
+    if not run_bytes:
+        return "not known yet"
+    return format_bytes(run_bytes) if run_bytes > MIN_RUN_BYTES else "too small to measure"
+
+
+def _name(body: dict[str, Any]) -> str:
+    return f"{body['metadata']['namespace']}/{body['metadata']['name']}"
+
+
+def _or_dash(value: Any) -> str:
+    return DASH if value is None else str(value)

@@ -1,0 +1,214 @@
+"""`agentscaler history`: the decisions for one object, from its status and the operator's records."""
+
+from __future__ import annotations
+
+import json
+import time
+from dataclasses import asdict, dataclass, field
+from datetime import UTC, datetime
+from typing import Annotated, Any
+
+import typer
+from pydantic import TypeAdapter
+from rich.table import Table
+
+from agentscaler.core.model.settings import Settings
+from agentscaler.core.model.wording import counted
+from agentscaler.stored.settings_file import to_status
+from agentscaler_cli.common.cluster import CliError, Cluster
+from agentscaler_cli.common.common_options import (
+    NOT_YET,
+    SERVICE,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+    OperatorUrl,
+    Output,
+    OutputForm,
+    answered,
+    fail,
+)
+from agentscaler_cli.common.formatting import (
+    DASH,
+    age,
+    clock,
+    console,
+    format_breaker,
+    format_cache,
+    only_status,
+    plain_table,
+    sentence,
+    unix,
+)
+from agentscaler_cli.common.operator_records import records
+
+_SETTINGS = TypeAdapter(Settings)
+_SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
+
+
+@dataclass(frozen=True, slots=True)
+class Entry:
+    """One decision. Fields that only the operator's record has are None for entries from the status."""
+
+    at: float
+    """Unix seconds."""
+    reason: str
+    summary: str
+    diagnosis: str | None = None
+    moved_from: dict[str, Any] = field(default_factory=dict)
+    """Previous values of the settings that changed, in the format of `status.settings`."""
+    moved_to: dict[str, Any] = field(default_factory=dict)
+    forecast_runs: float | None = None
+    margin_runs: float | None = None
+    hpa_replicas: int | None = None
+    held: str = ""
+    """Why the decided replica count was not applied; empty if it was."""
+    source: str = "status"
+    """`status`, or `operator` if a full record exists for `agentscaler replay`."""
+
+
+def history(
+    *,
+    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
+    namespace: Namespace = None,
+    show_all: Annotated[bool, typer.Option("--all", help="Include decisions that changed nothing.")] = False,
+    wide: Annotated[
+        bool, typer.Option("--wide", help="Add a column for each setting, the forecast and an HPA's replica count.")
+    ] = False,
+    output: OutputForm = None,
+    operator_url: OperatorUrl = None,
+    operator_service: OperatorService = SERVICE,
+    kubeconfig: Kubeconfig = None,
+) -> None:
+    """Show the recent decisions for an AgentDeployment, oldest first: what changed and why.
+
+    The JSON output always includes the decisions that changed nothing.
+    """
+    try:
+        with Cluster(kubeconfig) as cluster:
+            place = namespace or cluster.namespace
+            body = cluster.get(place, name)
+            found, shown = answered(
+                lambda: records(cluster, place, name, url=operator_url, service=operator_service),
+                meanwhile=None if output else lambda: _show(body, (), NOT_YET, show_all=show_all, wide=wide),
+            )
+    except CliError as error:
+        fail(error)
+    if output is Output.JSON:
+        print(json.dumps([asdict(each) for each in merged(body, found.kept)], indent=2))
+    elif shown and found.problem:
+        console().print(only_status(found.problem))
+    else:
+        _show(body, found.kept, found.problem, show_all=show_all, wide=wide)
+
+
+def _show(body: dict[str, Any], kept: tuple[dict[str, Any], ...], problem: str, *, show_all: bool, wide: bool) -> None:
+    entries = merged(body, kept)
+    shown = entries if show_all else changes(entries)
+    if problem:
+        console().print(only_status(problem))
+    if not entries:
+        print(f"No decisions for {body['metadata']['namespace']}/{body['metadata']['name']} yet.")
+    if shown:
+        console().print(wide_table(shown) if wide else table(shown))
+    if hidden := len(entries) - len(shown):
+        decisions = counted(hidden, "decision")
+        console().print(f"Not shown: {decisions} without a change. Use --all to show everything.", style="dim")
+
+
+def changes(entries: list[Entry]) -> list[Entry]:
+    """Return the decisions that changed a setting, or would have if they had been applied."""
+    return [each for each in entries if each.moved_from or each.moved_to or each.held]
+
+
+def merged(body: dict[str, Any], kept: tuple[dict[str, Any], ...]) -> list[Entry]:
+    """Merge both sources in time order. If both have a decision, keep the operator's record.
+
+    Args:
+        body: The AgentDeployment.
+        kept: The operator's full decision records for it.
+    """
+    full = [_of_record(each) for each in kept]
+    # The status truncates times to seconds and shortens summaries, so match on the second and the reason.
+    known = {(int(each.at), each.reason) for each in full}
+    short = [_of_status(each) for each in (body.get("status") or {}).get("records") or ()]
+    older = [each for each in short if (int(each.at), each.reason) not in known]
+    return sorted([*older, *full], key=lambda each: each.at)
+
+
+def table(entries: list[Entry]) -> Table:
+    """Render one row per decision, narrow enough for an 80-column terminal."""
+    shown = plain_table("TIME (UTC)", "REASON", "DECISION")
+    for each in entries:
+        shown.add_row(f"{datetime.fromtimestamp(each.at, UTC):%b %d %H:%M:%S}", each.reason, _summary(each))
+    return shown
+
+
+def wide_table(entries: list[Entry], now: float | None = None) -> Table:
+    """Render one row per decision, with the old and new value of each setting that changed."""
+    moment = time.time() if now is None else now
+    shown = plain_table("WHEN", "REPLICAS", "WORKERS", "CACHE", "BREAKER", "FORECAST", "HPA", "REASON", "DECISION")
+    for each in entries:
+        shown.add_row(
+            f"{clock(each.at)}, {age(moment - each.at)} ago",
+            *(_move(each, setting) for setting in _SETTING_NAMES),
+            DASH if each.forecast_runs is None else f"{each.forecast_runs:.1f}",
+            DASH if each.hpa_replicas is None else str(each.hpa_replicas),
+            each.reason,
+            _summary(each),
+        )
+    return shown
+
+
+def _summary(entry: Entry) -> str:
+    return f"{sentence(entry.summary)} Not applied: {entry.held}" if entry.held else entry.summary
+
+
+def _of_status(record: dict[str, Any]) -> Entry:
+    return Entry(
+        at=unix(record.get("at")) or 0.0,
+        reason=str(record["reason"]),
+        summary=str(record["summary"]),
+        moved_from=dict(record.get("from") or {}),
+        moved_to=dict(record.get("to") or {}),
+    )
+
+
+def _of_record(record: dict[str, Any]) -> Entry:
+    decision = record["decision"]
+    before, after = (to_status(_SETTINGS.validate_python(decision[each])) for each in ("current", "settings"))
+    held = str(record.get("held") or "")
+    moved = [
+        setting
+        for setting in _SETTING_NAMES
+        if before.get(setting) != after.get(setting) and not (held and setting == "replicas")
+    ]
+    return Entry(
+        at=float(record["now"]),
+        reason=str(decision["reason"]),
+        summary=str(decision["summary"]),
+        diagnosis=str(decision["diagnosis"]),
+        moved_from={setting: before[setting] for setting in moved if setting in before},
+        moved_to={setting: after[setting] for setting in moved if setting in after},
+        forecast_runs=decision.get("demand_runs"),
+        margin_runs=decision.get("margin_runs"),
+        hpa_replicas=decision.get("hpa_replicas"),
+        held=held,
+        source="operator",
+    )
+
+
+def _move(entry: Entry, setting: str) -> str:
+    if setting not in entry.moved_to and setting not in entry.moved_from:
+        return DASH
+    return f"{_value(entry.moved_from, setting)} -> {_value(entry.moved_to, setting)}"
+
+
+def _value(values: dict[str, Any], setting: str) -> str:
+    match setting:
+        case "cache":
+            return format_cache(values)
+        case "circuitBreaker":
+            return format_breaker(values)
+        case _:
+            return str(values.get(setting, DASH))

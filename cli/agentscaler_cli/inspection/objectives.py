@@ -1,0 +1,73 @@
+"""The table with which `status` and `explain` begin: each objective, its value, and the operator's response."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from rich.table import Table
+from rich.text import Text
+
+from agentscaler.api.conditions import ConditionType
+from agentscaler.core.estimators.slo.misses import SIGNALS
+from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.observation import Health
+from agentscaler_cli.common.formatting import DASH, plain_table, quantity
+
+
+class ObjectiveRow(NamedTuple):
+    """One objective, formatted."""
+
+    name: str
+    target: str
+    measured: str
+    state: Text
+
+
+def objective_rows(status: Mapping[str, Any], record: Mapping[str, Any] | None = None) -> tuple[ObjectiveRow, ...]:
+    """Describe the objectives from the latest decision record, or else as of the last status update."""
+    if record is None:
+        signals, limit = {each["name"]: each for each in status.get("signals") or ()}, None
+    else:
+        signals, limit = record["observation"]["signals"], record["target"].get("memory_limit_bytes")
+    conditions = (record["decision"] if record else status).get("conditions") or ()
+    message = next((each["message"] for each in conditions if each["type"] == ConditionType.OBJECTIVES_MET), None)
+    given = (status.get("effective") or {}).get("objectives") or {}
+    # Every object has a default objective for queue wait, but only a gate or the agent contract measures it.
+    has_queue = signals.get(SIGNALS[Objective.QUEUE_WAIT], {}).get("health", Health.EMPTY) != Health.EMPTY
+    return tuple(
+        _row(name, given[name], signals.get(signal, {}).get("value"), limit, message)
+        for name, signal in SIGNALS.items()
+        if name in given and message and (name is not Objective.QUEUE_WAIT or has_queue)
+    )
+
+
+def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
+    """Render one line per objective."""
+    shown = plain_table("OBJECTIVE", "TARGET", "MEASURED", "MESSAGE")
+    for row in rows:
+        shown.add_row(*row)
+    return shown
+
+
+def _row(
+    name: Objective, given: Mapping[str, Any], value: float | str | None, limit: int | None, message: str
+) -> ObjectiveRow:
+    measured = quantity(SIGNALS[name], value)
+    if "quantile" in given:
+        most = given["targetMilliseconds"] / 1000
+        target = f"p{100 * float(given['quantile']):g} {most:g}s"
+    else:
+        most, target = float(given["targetPercent"]) / 100, f"{given['targetPercent']}%"
+    if name is Objective.MEMORY and value is not None and limit:
+        measured = f"{float(value) / limit:.0%} ({measured})"
+        value = float(value) / limit
+    if line := next((each for each in message.splitlines() if each.startswith(f"{name} ")), None):
+        state = Text(line, style="yellow")
+    elif value is None:
+        state = Text(DASH)
+    elif (limit or name is not Objective.MEMORY) and float(value) > most:
+        state = Text("Above the target, but chance can explain that.")
+    else:
+        state = Text("Met.", style="green")
+    return ObjectiveRow(name.value, target, measured, state)

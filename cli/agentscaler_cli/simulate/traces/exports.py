@@ -1,0 +1,69 @@
+"""Read the exports of Prometheus, k6 and Locust. Grafana's exports are ordinary tables."""
+
+from __future__ import annotations
+
+import json
+from math import floor
+from typing import Any
+
+import numpy as np
+
+from agentscaler_cli.simulate.traces.numbers import numbers
+from agentscaler_cli.simulate.traces.recording import Rates, Recording, Trace
+from agentscaler_cli.simulate.traces.table import Table, TraceError, column_key
+from agentscaler_cli.simulate.traces.times import read_times
+
+_RANGE_QUERY = "export the response of a Prometheus range query (/api/v1/query_range), or a CSV file"
+
+
+def prometheus_table(file: str, text: str) -> Table:
+    """Convert the JSON response of a range query into a table with one column per series."""
+    try:
+        series = [_series(each) for each in json.loads(text)["data"]["result"]]
+    except json.JSONDecodeError as error:
+        raise TraceError(file, error.lineno, f"the file is not one JSON document ({error.msg})", _RANGE_QUERY) from None
+    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+        raise TraceError(file, None, "the JSON is not the result of a range query", _RANGE_QUERY) from None
+    if len(series) > 1:
+        raise TraceError(file, None, f"the query returned {len(series)} series", "wrap it in sum() and export it again")
+    if not series or not series[0][1]:
+        raise TraceError(file, None, "the query returned no samples", "check the query and its time range")
+    [(name, samples)] = series
+    stamps = [f"{at:.3f}".removesuffix(".000") for at, _ in samples]
+    columns = {"timestamp": stamps, column_key(name): [value for _, value in samples]}
+    return Table(file, columns, labels={column_key(name): name})
+
+
+def _series(result: dict[str, Any]) -> tuple[str, list[tuple[float, str]]]:
+    return str(result["metric"].get("__name__", "value")), [(float(at), str(value)) for at, value in result["values"]]
+
+
+def is_k6(table: Table) -> bool:
+    """Return whether the table is the output of `k6 run --out csv`."""
+    return {"metric_name", "timestamp", "metric_value"} <= table.columns.keys()
+
+
+def k6_recording(name: str, table: Table) -> Recording:
+    """Read one request from each `http_req_duration` row, which k6 writes when the response has arrived."""
+    rows = table.where("metric_name", "http_req_duration")
+    durations = numbers(rows, "metric_value") / 1000
+    began = read_times(rows, ordered=False).seconds - durations
+    order = np.argsort(began, kind="stable")
+    arrivals = began[order] - began.min()
+    trace = Trace(name, arrivals, floor(arrivals[-1]) + 1.0, service_seconds=durations[order])
+    reading = "k6 output. Each http_req_duration row is one request, and its duration includes any queue wait."
+    return Recording(table.file, (name,), requests=trace, reading=reading)
+
+
+def is_locust(table: Table) -> bool:
+    """Return whether the table is Locust's `*_stats_history.csv`."""
+    return {"timestamp", "user_count", "name", "requests_per_s"} <= table.columns.keys()
+
+
+def locust_recording(name: str, table: Table) -> Recording:
+    """Read the total request rate. Locust writes it about once per second, so it is resampled to whole seconds."""
+    rows = table.where("name", "Aggregated")
+    seconds = read_times(rows).seconds
+    rates = np.interp(np.arange(floor(seconds[-1]) + 1), seconds, numbers(rows, "requests_per_s"))
+    reading = "Locust statistics history. Requests/s of the Aggregated rows is the rate."
+    return Recording(table.file, (name,), (Rates("Requests/s", 1.0, rates, counted=False),), reading=reading)

@@ -1,0 +1,145 @@
+"""The service to backtest: its AgentDeployment, its pods, and the Prometheus server that monitored it."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from agentscaler import operator_settings
+from agentscaler.api.spec import MAX_NAME_LENGTH, AgentDeploymentSpec
+from agentscaler.controller.observe.pod_names import PodNames
+from agentscaler.core.model.policy import Policy
+from agentscaler.kube.client.errors import KubeError
+from agentscaler.kube.client.paths import DEPLOYMENTS, PODS
+from agentscaler.kube.manifests.owned_objects import settings_name
+from agentscaler.kube.read.live_state import LiveState
+from agentscaler.kube.read.live_state_parser import grace_seconds, limits
+from agentscaler.kube.read.pod_limits import PodLimits
+from agentscaler.kube.read.pods import inferred_template, pod_with_template, pods_among
+from agentscaler.kube.read.workload import NO_TEMPLATE
+from agentscaler.kube.read.workload_parser import is_generic, parser_of, with_pods, with_scale
+from agentscaler.kube.watch.store import project
+from agentscaler.kube.workloads.discovery import UnscalableKindError, resource_of
+from agentscaler.kube.workloads.reference import WorkloadRef
+from agentscaler.policy import choices, mapping
+from agentscaler.policy.mapping import FoundMetrics
+from agentscaler.policy.resolve import resolve
+from agentscaler.signals.client.servers import Server
+from agentscaler.stored import stored_state
+from agentscaler_cli.common.cluster import CliError, Cluster
+from agentscaler_cli.common.manifest import spec_of
+
+TIMEOUT_SECONDS: Final = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """An AgentDeployment from the cluster, and the properties of its pods that the simulation needs."""
+
+    namespace: str
+    name: str
+    spec: AgentDeploymentSpec
+    policy: Policy
+    workload: str
+    """Name of the workload."""
+    container: str
+    """Name of the agent container."""
+    memory_limit_bytes: int | None
+    grace_seconds: float
+    start_up_seconds: float
+    found_metrics: FoundMetrics | None = None
+    """The exporter that the operator has recognized."""
+    pods: str | None = None
+    """A regular expression for the workload's pods, if their names do not identify it."""
+
+    @property
+    def label(self) -> str:
+        """NAMESPACE/NAME."""
+        return f"{self.namespace}/{self.name}"
+
+
+def service(cluster: Cluster, namespace: str, name: str) -> Service:
+    """Read the object, its workload, and the pod startup time that the operator has learned.
+
+    Raises:
+        CliError: The object does not exist, or its spec is invalid.
+    """
+    body = cluster.get(namespace, name)
+    spec = spec_of(body)
+    found = mapping.from_status(body.get("status") or {})
+    ref = project(body).target
+    live = _live(cluster, namespace, ref)
+    if not ref.is_deployment and (live is None or not live.pods):
+        raise CliError(f"cannot find the pods of {ref}, whose names select its metrics: check that it has running pods")
+    named_pods = ref.is_deployment and len(ref.name) <= MAX_NAME_LENGTH
+    if live is not None and live.workload is not None:
+        container = choices.container(spec) or live.workload.template.agent(settings_name(project(body)))
+        limit = replace(live, container=container).target(restart_delivery=False).memory_limit_bytes
+        grace = live.workload.template.grace_seconds
+    else:  # There is no Deployment yet, so use the object's template.
+        pods = (body["spec"].get("template") or {}).get("spec") or {}
+        container = choices.container(spec) or ""
+        agent: dict[str, Any] = next((each for each in pods.get("containers") or () if each["name"] == container), {})
+        limit, grace = limits(agent, pods).memory_bytes, grace_seconds(pods)
+    return Service(
+        namespace=namespace,
+        name=name,
+        spec=mapping.with_metrics(spec, found),
+        policy=resolve(spec, found).policy,
+        found_metrics=found,
+        workload=ref.name,
+        pods=None if named_pods else PodNames().pattern(live.pods if live else (), 0.0),
+        container=container,
+        memory_limit_bytes=limit,
+        grace_seconds=grace,
+        start_up_seconds=stored_state.stored(body.get("status") or {}).startup.seconds,
+    )
+
+
+def server(url: str | None, config: Path | None, of: Service, scrape_seconds: int) -> Server:
+    """Choose the Prometheus server.
+
+    Args:
+        url: The URL that the user passed. It takes precedence over the file.
+        config: The operator's settings file.
+        of: The service, which may name one of the file's servers.
+        scrape_seconds: The scrape interval of a server that is given by URL.
+
+    Raises:
+        CliError: No server is given, or its settings are invalid.
+    """
+    try:
+        if url is not None:
+            return Server("given", url, scrape_interval_seconds=scrape_seconds, timeout_seconds=TIMEOUT_SECONDS)
+        servers = operator_settings.load(config, os.environ, {}).servers
+    except (ValueError, operator_settings.SettingsError) as error:
+        raise CliError(str(error), exit_code=2) from error
+    name = choices.server(of.spec)
+    if name not in servers:
+        raise CliError(
+            f"No Prometheus server named {name!r} is configured. Pass --prometheus URL, or the operator's settings "
+            "file with --config FILE.",
+            exit_code=2,
+        )
+    return replace(servers[name], timeout_seconds=max(servers[name].timeout_seconds, TIMEOUT_SECONDS))
+
+
+def _live(cluster: Cluster, namespace: str, ref: WorkloadRef) -> LiveState | None:
+    """Read the workload with its pods and their limits. Return None if that fails."""
+    try:
+        resource = DEPLOYMENTS if ref.is_deployment else resource_of(ref, cluster.raw(ref.discovery_path))
+        workload = parser_of(ref, resource)(cluster.raw(resource.path(namespace, ref.name)))
+        if is_generic(ref):
+            workload = with_scale(workload, cluster.raw(resource.path(namespace, ref.name, "scale")))
+    except (KubeError, UnscalableKindError):
+        return None
+    try:
+        listed = cluster.raw(PODS.path(namespace), {"labelSelector": workload.selector})["items"]
+    except KubeError:
+        listed = []
+    found = [pod for pod in map(pod_with_template, listed if workload.selector else ()) if pod is not None]
+    pods = pods_among(workload, found)
+    workload = with_pods(workload, pods, inferred_template(workload, found, NO_TEMPLATE))
+    return LiveState(workload=workload, pods=pods, limits=PodLimits().after(workload, pods).of(workload))

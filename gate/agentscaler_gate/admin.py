@@ -1,0 +1,136 @@
+"""The admin endpoints of the gate: metrics, health checks and draining."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Final
+
+from aiohttp import web
+
+from agentscaler_gate.long_polls import LongPolls
+from agentscaler_gate.transport.agent import Agent
+from agentscaler_gate.transport.port import Port
+from agentscaler_gate.work.tracker import Work
+from agentscaler_runtime import CONTENT_TYPE, Runtime
+
+_DRAIN_BEGINS_WITHIN_SECONDS: Final = 15.0
+"""How long `/drained` waits for a drain to start. The `preStop` hooks of both containers start in no fixed order, and
+the gate's hook has to start a process, which takes seconds on a busy node. A wait that is too short loses the queued
+runs. A long wait only delays a liveness restart."""
+_OF_THE_POD: Final = ("127.0.0.1", "::1")
+"""Not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6."""
+_OF_BROWSER_OR_PROXY: Final = ("Origin", "Forwarded", "X-Forwarded-For")
+_POLL_SECONDS: Final = 0.1
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Inbound:
+    """The parts of the inbound proxy on which readiness and the drain depend."""
+
+    agent: Agent
+    listener: Port
+    introduced: Callable[[], bool]
+    """Returns whether the gate's peers know it, or it has none."""
+    leave: Callable[[], Awaitable[None]] | None
+    """Tells its peers that the agent stops."""
+
+
+class Admin:
+    """Handles requests to the admin port, which is open to every client that can reach the pod.
+
+    `/drain` starts a drain and `/resume` cancels it. They require a POST from a process in the same pod.
+
+    `/drained` responds when all work has finished. As the agent's `preStop` hook, it delays SIGTERM until then. The
+    hook also runs when a liveness probe restarts only the agent, so `/drained` also responds if no drain starts.
+    """
+
+    def __init__(self, runtime: Runtime, work: Work, inbound: Inbound | None) -> None:
+        self._runtime = runtime
+        self._work = work
+        self._inbound = inbound
+        self._polls = LongPolls()
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Route a request by its path."""
+        match request.path:
+            case "/metrics":
+                return web.Response(body=self._runtime.render_metrics(), headers={"Content-Type": CONTENT_TYPE})
+            case "/livez":
+                return web.Response(text="ok\n")
+            case "/readyz":
+                return self._ready()
+            case "/drain" | "/resume":
+                return await self._drain(request, begins=request.path == "/drain")
+            case "/drained":
+                return await self._polls.serve(request, self._drained)
+        return web.Response(
+            status=404, text="Not found. The paths are /metrics, /readyz, /livez, /drain, /resume and /drained.\n"
+        )
+
+    async def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
+        if request.remote not in _OF_THE_POD:
+            return web.Response(status=403, text="Only a process in the same pod can start or cancel a drain.\n")
+        # An agent's tools fetch URLs and run browsers from inside the pod, and a prompt can choose the URL.
+        if request.method != "POST":
+            return web.Response(status=405, headers={"Allow": "POST"}, text="Use POST to start or cancel a drain.\n")
+        if any(name in request.headers for name in _OF_BROWSER_OR_PROXY):
+            return web.Response(status=403, text="A browser or a proxy cannot start or cancel a drain.\n")
+        if begins:
+            self._runtime.drain()
+        else:
+            self._runtime.resume()
+            if self._inbound is not None:
+                await self._inbound.listener.open()
+        return web.Response(text="draining\n" if begins else "serving\n")
+
+    def _ready(self) -> web.Response:
+        if not self._runtime.ready:
+            return web.Response(status=503, text="draining\n")
+        if self._inbound is not None and not self._inbound.agent.listens:
+            return web.Response(status=503, text="The agent is not accepting connections.\n")
+        if self._inbound is not None and not self._inbound.introduced():
+            return web.Response(status=503, text="The gate is introducing itself to its peers.\n")
+        return web.Response(text="ok\n")
+
+    async def _drained(self) -> web.Response:
+        drained = asyncio.create_task(self._let_the_agent_go())
+        try:
+            await asyncio.wait([drained], timeout=_DRAIN_BEGINS_WITHIN_SECONDS)
+            if not self._runtime.ready:
+                await drained
+        finally:
+            drained.cancel()
+        return web.Response(text="drained\n" if not self._runtime.ready else "not draining\n")
+
+    async def _let_the_agent_go(self) -> None:
+        """Close the listener and wait for all work, so that no run can arrive after the agent has stopped.
+
+        A client whose connection is refused can try another pod.
+        """
+        await self._runtime.wait_drained()
+        # Later requests are waited for once the listener is closed, or overlapping polls could keep it open forever.
+        await self._wait_for_work(opened_before=self._work.clock())
+        while self._inbound and self._inbound.listener.is_open:  # repeat if the drain was canceled in the meantime
+            if self._inbound.leave is not None:
+                await self._inbound.leave()
+            await self._inbound.listener.shut()
+            await self._wait_for_work()
+        self._work.close_idle()
+
+    async def _wait_for_work(self, opened_before: float = math.inf) -> None:
+        logged = False
+        while True:
+            await self._runtime.wait_drained()
+            pending = self._work.pending(opened_before)
+            if not pending:
+                return
+            if not logged:
+                log.info("All runs have finished. The drain is waiting for background work: %s.", pending)
+                logged = True
+            await asyncio.sleep(_POLL_SECONDS)

@@ -1,0 +1,84 @@
+"""The headers that decide whether a response may be reused (RFC 9111)."""
+
+from __future__ import annotations
+
+import math
+import re
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from email.utils import mktime_tz, parsedate_tz
+from typing import Self
+
+from agentscaler_gate.egress.headers import PER_REQUEST_HEADER
+
+
+@dataclass(frozen=True, slots=True)
+class Directives:
+    """The caching instructions of a request (section 5.2.1).
+
+    Attributes:
+        no_store: The response must not be stored.
+        max_age_seconds: The client accepts only a younger stored response. It is 0 for `no-cache`.
+    """
+
+    no_store: bool
+    max_age_seconds: float
+
+    @classmethod
+    def of(cls, headers: Mapping[str, str]) -> Self:
+        """Parse all `Cache-Control` and `Pragma` headers."""
+        given = _directives(headers, "cache-control", "pragma")
+        max_age = "0" if "no-cache" in given else given.get("max-age")
+        return cls("no-store" in given, math.inf if max_age is None else _seconds(max_age))
+
+
+@dataclass(frozen=True, slots=True)
+class Freshness:
+    """How old a response is, and the age up to which it may be reused (section 4.2). The TTL applies as well."""
+
+    age_seconds: float
+    lifetime_seconds: float
+
+    @property
+    def is_fresh(self) -> bool:
+        """Whether the response may be reused now."""
+        return self.age_seconds < self.lifetime_seconds
+
+    @classmethod
+    def of(cls, headers: Mapping[str, str]) -> Self:
+        """Read the headers of a response that has just arrived."""
+        now = time.time()
+        date = _timestamp(headers.get("Date", "")) or now
+        return cls(max(_seconds(headers.get("Age", "")), now - date), _lifetime_seconds(headers, date))
+
+
+def _lifetime_seconds(headers: Mapping[str, str], date: float) -> float:
+    # Providers mark every stream `no-cache` for the sake of browsers, so that directive is no objection.
+    given = _directives(headers, "cache-control")
+    # The proxy sends the same Accept-Encoding with every call.
+    varying = _directives(headers, "vary").keys() - {"accept-encoding"}
+    if given.keys() & {"no-store", "private"} or "*" in varying or any(map(PER_REQUEST_HEADER.fullmatch, varying)):
+        return 0.0
+    if (max_age := given.get("s-maxage", given.get("max-age"))) is not None:
+        return _seconds(max_age)
+    return _timestamp(headers["Expires"]) - date if "Expires" in headers else math.inf
+
+
+def _directives(headers: Mapping[str, str], *names: str) -> dict[str, str]:
+    text = ",".join(value.lower() for name, value in headers.items() if name.lower() in names)
+    return dict(each.strip().partition("=")[::2] for each in text.split(","))
+
+
+def _seconds(text: str) -> float:
+    digits = re.fullmatch(r'"?([0-9]+)"?', text)
+    return float(digits[1]) if digits else 0.0
+
+
+def _timestamp(text: str) -> float:
+    """Parse an HTTP date. An invalid one is in the past."""
+    try:
+        date = parsedate_tz(text)
+        return 0.0 if date is None else float(mktime_tz(date))
+    except (ValueError, OverflowError):
+        return 0.0

@@ -1,0 +1,136 @@
+"""Decides from a request whether it may be cached, and under which key.
+
+HTTP allows no reuse for POST, so a call is cached only if all of its members are known to leave no state behind.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+from collections.abc import Mapping
+from enum import StrEnum
+from typing import Final
+
+from agentscaler_gate.egress.cache.json_members import members
+from agentscaler_gate.egress.cache.skipped import Skipped
+from agentscaler_gate.egress.headers import PER_REQUEST_HEADER
+from agentscaler_runtime.target import Operation, Target
+
+_HASH_KEY: Final = os.urandom(32)
+
+_OF_ANY_CALL: Final = b"model user safety_identifier metadata labels service_tier provider options keep_alive"
+_OF_EMBEDDINGS: Final = (
+    b"input inputs prompt texts content requests encoding_format dimensions input_type embedding_types truncate "
+    b"truncation output_dimension output_dtype task taskType task_type title outputDimensionality output_dimensionality"
+)
+_OF_GENERATION: Final = (
+    # The prompt
+    b"messages input prompt contents system instructions systemInstruction system_instruction suffix message "
+    b"chat_history preamble documents images template raw chat_template_kwargs truncation "
+    # Sampling
+    b"temperature top_p top_k min_p p k n best_of seed random_seed frequency_penalty presence_penalty "
+    b"repetition_penalty logit_bias generationConfig generation_config safetySettings safety_settings "
+    b"reasoning reasoning_effort thinking think verbosity prediction "
+    # The form of the answer
+    b"max_tokens max_completion_tokens max_output_tokens stop stop_sequences response_format text format output_config "
+    b"output_format modalities logprobs top_logprobs echo include stream stream_options usage "
+    # Tools that the agent runs
+    b"tools functions tool_choice function_call parallel_tool_calls toolConfig tool_config "
+    # The provider's prompt cache and API version
+    b"prompt_cache_key prompt_cache_retention cache_control anthropic_version anthropic_beta"
+)
+_ALLOWED: Final = {
+    Operation.EMBEDDING: frozenset(_OF_ANY_CALL.split() + _OF_EMBEDDINGS.split()),
+    Operation.GENERATION: frozenset(_OF_ANY_CALL.split() + _OF_GENERATION.split()),
+}
+"""The members of OpenAI's, Anthropic's, Google's, Cohere's and Ollama's APIs that are known to be safe."""
+_SAMPLING: Final = (b"generationConfig", b"generation_config", b"options")
+"""The objects in which Google's and Ollama's APIs expect the temperature."""
+_TEMPERATURE: Final = b"temperature"
+_ZERO: Final = re.compile(rb"-?0(\.0+)?([eE][+-]?[0-9]+)?\s*[,}]")
+_UNSET: Final = re.compile(rb"null|\[\s*\]")
+# Quotes inside JSON strings are escaped, so a prompt that mentions a URL or one of these names does not match.
+_REFERENCE: Final = re.compile(
+    rb'"(?:(?:\w{0,32}(?:url|uri|Url|Uri)|image)"\s*:\s*"(?!data:)|file_id"\s*:|item_reference")|"id"\s*:\s*"pmpt_'
+)
+"""Content that the provider fetches, which can change while the request stays the same."""
+_JSON_MODE: Final = re.compile(
+    rb'"type"\s*:\s*"json_(?:object|schema)"|"response_?[mM]ime_?[tT]ype"\s*:\s*"application/json"'
+    rb'|"format"\s*:\s*(?:"json"|\{[^{]*"(?:properties|items|\$defs)"\s*:)'
+)
+"""The options of OpenAI, Anthropic and Cohere, of Google, and of Ollama."""
+_SEARCH_MODEL: Final = re.compile(r":online|sonar|search|compound", re.IGNORECASE)
+_MAX_TOOLS_BYTES: Final = 2**20
+
+
+class Scope(StrEnum):
+    """The calls that are cached."""
+
+    DETERMINISTIC = "deterministic"
+    """Embeddings, and generation with temperature 0 and no tools."""
+    ALL = "all"
+    """Embeddings, and generation at any temperature and with tools that the agent runs."""
+
+
+def objection(target: Target, path: str, body: bytes | bytearray, scope: Scope) -> Skipped | None:
+    """Return why a call must not be answered with the response to an identical call, or None if it may be."""
+    if target.operation not in _ALLOWED:
+        return Skipped.OPERATION
+    if (document := members(body)) is None:
+        return Skipped.MEMBER
+    given = {name: at for name, at in document[0].items() if not _UNSET.match(body, at)}
+    off = {name for name in (b"store", b"background") if name in given and body.startswith(b"false", given[name])}
+    if b"store" not in off and (b"store" in given or path.rstrip("/").endswith("/responses")):  # stored by default
+        return Skipped.STATE
+    if not given.keys() - off <= _ALLOWED[target.operation]:
+        return Skipped.MEMBER
+    if _REFERENCE.search(body):
+        return Skipped.EXTERNAL
+    return None if target.operation is Operation.EMBEDDING else _of_generation(target.model, body, given, scope)
+
+
+def _of_generation(model: str, body: bytes | bytearray, given: Mapping[bytes, int], scope: Scope) -> Skipped | None:
+    if _SEARCH_MODEL.search(model) or (b"tools" in given and not _are_functions(body, given[b"tools"])):
+        return Skipped.EXTERNAL
+    if scope is Scope.ALL:
+        return None
+    nested = [found[0] for name in _SAMPLING if name in given and (found := members(body, given[name]))]
+    temperatures = [each[_TEMPERATURE] for each in (given, *nested) if _TEMPERATURE in each]
+    is_cold = bool(temperatures) and all(_ZERO.match(body, at) for at in temperatures)
+    return None if is_cold and not given.keys() & {b"tools", b"functions"} else Skipped.SAMPLING
+
+
+def asks_for_json(body: bytes | bytearray) -> bool:
+    """Return whether a request turns on JSON mode or structured output."""
+    return _JSON_MODE.search(body) is not None
+
+
+def _are_functions(body: bytes | bytearray, start: int) -> bool:
+    """Return whether all tools in the list at `start` are run by the agent, and none by the provider."""
+    try:
+        tools, _ = json.JSONDecoder().raw_decode(body[start : start + _MAX_TOOLS_BYTES].decode(errors="replace"))
+    except (ValueError, RecursionError):
+        return False
+    return isinstance(tools, list) and all(map(_is_function, tools))
+
+
+def _is_function(tool: object) -> bool:
+    match tool:
+        case {"type": kind}:
+            return kind in ("function", "custom")
+        case {"name": _}:
+            return True
+        case {"functionDeclarations": _, **others} | {"function_declarations": _, **others}:
+            return not others
+    return False
+
+
+def cache_key(provider: str, url: str, headers: Mapping[str, str], body: bytes | bytearray) -> bytes:
+    """Return a keyed hash of a call. Neither the credential nor the prompt can be recovered from it."""
+    relevant = [(name.lower(), value) for name, value in headers.items() if not PER_REQUEST_HEADER.fullmatch(name)]
+    relevant.sort(key=lambda header: header[0])  # the order of a repeated header's values can matter
+    digest = hashlib.blake2b(ascii((provider, url, relevant)).encode() + b"\n", key=_HASH_KEY, digest_size=32)
+    digest.update(body)
+    return digest.digest()

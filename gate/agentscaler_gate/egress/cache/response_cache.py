@@ -1,0 +1,279 @@
+"""Serves provider calls from stored responses, or from an identical call that is in flight."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from dataclasses import dataclass
+from email.utils import formatdate
+from typing import Final
+
+from aiohttp import web
+from prometheus_client import Counter
+
+from agentscaler_gate.egress.body import Body, BufferPool
+from agentscaler_gate.egress.cache.answer import judge_embeddings, judge_generation
+from agentscaler_gate.egress.cache.directives import Directives, Freshness
+from agentscaler_gate.egress.cache.entry import Entry, Headers
+from agentscaler_gate.egress.cache.request import Scope, asks_for_json, objection
+from agentscaler_gate.egress.cache.shared import SharedResponse
+from agentscaler_gate.egress.cache.skipped import Skipped
+from agentscaler_gate.egress.recipient import Client, Recipient
+from agentscaler_gate.transport.http import PIECE_BYTES, ProxiedResponse, Written, reason, refusal
+from agentscaler_runtime import Runtime
+from agentscaler_runtime.target import Operation, Target
+
+RESULT_HEADER: Final = "X-Agentscaler-Cache"
+IN_TRANSIT_BYTES: Final = 16 * 2**20
+"""Maximum buffered size of all responses that are still arriving."""
+_OF_ONE_CALL: Final = re.compile(r"set-cookie|age|.*ratelimit.*|.*retry-after.*", re.IGNORECASE)
+"""Response headers that are not replayed, because they describe the moment of the original call."""
+
+Send = Callable[[Recipient], Awaitable[web.StreamResponse]]
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CachedCall:
+    """A call that the cache has accepted. `send` sends it to the provider."""
+
+    provider: str
+    operation: Operation
+    key: bytes
+    body: Body
+    send: Send
+
+
+@dataclass(eq=False, slots=True)
+class _Flight:
+    """A call in its own task, so that it continues for the other clients if the one that started it disconnects."""
+
+    key: bytes
+    operation: Operation
+    is_json: bool
+    response: SharedResponse
+    task: asyncio.Task[None]
+    settled: bool = False
+
+
+class ResponseCache:
+    """The response cache. The runtime's cache holds the entries, and applies the size and TTL of `tuning.json`.
+
+    `only_new_runs_since` returns whether a call must come from a run that began after a time, and is no retry of one.
+    """
+
+    def __init__(
+        self, runtime: Runtime, providers: Iterable[str], scope: Scope, only_new_runs_since: Callable[[float], bool]
+    ) -> None:
+        self._only_new_runs_since = only_new_runs_since
+        self._runtime = runtime
+        self._scope = scope
+        self._pool = BufferPool(IN_TRANSIT_BYTES)
+        self._flights: dict[bytes, _Flight] = {}
+        self._saved = Counter(
+            "agent_cache_tokens_saved",
+            "Tokens in the responses that were served without a call to the provider.",
+            ["provider", "direction"],
+            registry=runtime.metrics.registry,
+        )
+        self._skipped = Counter(
+            "agent_cache_skipped",
+            "Provider calls that the cache passed through or whose response it did not store, by reason.",
+            ["reason"],
+            registry=runtime.metrics.registry,
+        )
+        for each in Skipped:
+            self._skipped.labels(each)
+        for name in providers:
+            for direction in ("in", "out"):
+                self._saved.labels(name, direction)
+
+    @property
+    def in_transit_bytes(self) -> int:
+        """The size of the responses that are still arriving or being read."""
+        return self._pool.used_bytes
+
+    def accepts(self, request: web.BaseRequest, target: Target, body: Body) -> bool:
+        """Return whether a call goes through the cache. If it does not, count the reason."""
+        if self._runtime.cache.limit_bytes <= 0:
+            return False
+        skipped = self._objection(request, target, body)
+        if skipped is not None:
+            self._skipped.labels(skipped).inc()
+        return skipped is None
+
+    def _objection(self, request: web.BaseRequest, target: Target, body: Body) -> Skipped | None:
+        if target.operation is Operation.OTHER or "Upgrade" in request.headers:
+            return Skipped.OPERATION
+        if Directives.of(request.headers).no_store:
+            return Skipped.DIRECTIVE
+        if "Idempotency-Key" in request.headers:  # each key stands for an effect of its own
+            return Skipped.STATE
+        return objection(target, request.path, body.content, self._scope) if body.whole else Skipped.SIZE
+
+    async def respond(self, request: web.BaseRequest, call: CachedCall) -> web.StreamResponse:
+        """Respond to a call that the cache accepts."""
+        max_age_seconds, now = Directives.of(request.headers).max_age_seconds, time.monotonic()
+        entry: Entry | None = self._runtime.cache.get(call.key)
+        if entry is not None and now - entry.created_at < min(max_age_seconds, entry.lifetime_seconds):
+            retried, entry.seen_at = entry.may_be_retried(now, self._only_new_runs_since), now
+            if not retried:
+                return await self._replay(request, call, entry)
+            self._skipped.labels(Skipped.RETRY).inc()
+        flight = self._flights.get(call.key)
+        if flight is not None and flight.response.joinable and max_age_seconds > 0:
+            shared = await self._follow(request, call, flight)
+            if shared is not None:
+                return shared
+        self._runtime.metrics.cache_misses.inc()
+        return await self._lead(request, self._start(call))
+
+    async def _replay(self, request: web.BaseRequest, call: CachedCall, entry: Entry) -> web.StreamResponse:
+        call.body.release()
+        self._runtime.metrics.cache_hits.inc()
+        self._count_saved(call.provider, entry.tokens)
+        response = _hit(entry.headers, time.monotonic() - entry.created_at)
+        response.content_length = sum(map(len, entry.body))
+        return await _stream(request, response, entry.pieces(), lambda: True)
+
+    async def _follow(self, request: web.BaseRequest, call: CachedCall, flight: _Flight) -> web.StreamResponse | None:
+        """Share the response to an identical call. Return None if that failed, so that this call is sent itself."""
+        response = flight.response
+        try:
+            with response.reader() as reader:
+                head = await response.wait_for_head()
+                if head is None or head.status != 200 or not (freshness := Freshness.of(head.headers)).is_fresh:
+                    return None
+                call.body.release()
+                self._runtime.metrics.cache_hits.inc()
+                try:
+                    reply = _hit(_replayed(head), freshness.age_seconds)
+                    return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
+                finally:
+                    self._count_saved(call.provider, response.tokens.counted())
+        finally:
+            self._left(flight)
+
+    async def _lead(self, request: web.BaseRequest, flight: _Flight) -> web.StreamResponse:
+        response = flight.response
+        try:
+            with response.reader() as reader:
+                head = await response.wait_for_head()
+                if head is None and response.broken:
+                    Client(request).abort()
+                    return Written(status=502)
+                if head is None:
+                    return refusal(502, "The call to the provider failed inside the gate. See the gate's log.", 1)
+                reply = ProxiedResponse(status=head.status, reason=head.reason, headers=head.headers)
+                reply.headers[RESULT_HEADER] = "miss"
+                return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
+        finally:
+            self._left(flight)
+
+    def _start(self, call: CachedCall) -> _Flight:
+        response = SharedResponse(self._pool)
+
+        async def send() -> None:
+            result = await call.send(response)
+            if isinstance(result, web.Response):
+                await response.refuse(result)
+
+        def done(task: asyncio.Task[None]) -> None:
+            call.body.release()
+            self._settle(flight)
+            if not task.cancelled() and isinstance(error := task.exception(), Exception):
+                log.error("A cached call failed unexpectedly: %s", reason(error))
+
+        call.body.detach()
+        flight = _Flight(
+            call.key, call.operation, asks_for_json(call.body.content), response, asyncio.create_task(send())
+        )
+        self._flights[call.key] = flight
+        flight.task.add_done_callback(done)
+        return flight
+
+    def _left(self, flight: _Flight) -> None:
+        """End a call when its last client has left."""
+        if flight.response.gone:
+            self._settle(flight)
+            flight.task.cancel()
+            flight.response.release()
+
+    def _settle(self, flight: _Flight) -> None:
+        """Stop accepting readers, and store the response if it is worth replaying."""
+        if flight.settled:
+            return
+        flight.settled, response = True, flight.response
+        response.close()
+        if self._flights.get(flight.key) is not flight:  # a later call has replaced it, and has the newer answer
+            return
+        del self._flights[flight.key]
+        earlier: Entry | None = self._runtime.cache.get(flight.key)
+        if isinstance(entry := _entry_of(flight), Skipped):
+            self._skipped.labels(entry).inc()
+            if earlier is not None:  # the client may have rejected it, and its next attempt follows from now
+                earlier.seen_at = time.monotonic()
+            return
+        if earlier is not None and earlier.content == entry.content:
+            entry.equal_answers += earlier.equal_answers
+        self._runtime.cache.put(flight.key, entry, entry.size_bytes)
+
+    def _count_saved(self, provider: str, tokens: Mapping[str, int]) -> None:
+        for direction, number in tokens.items():
+            self._saved.labels(provider, direction).inc(number)
+
+
+def _entry_of(flight: _Flight) -> Entry | Skipped:
+    response = flight.response
+    head, content = response.head, response.content
+    if head is None or head.status != 200 or response.broken:
+        return Skipped.UNFINISHED
+    if not response.whole:
+        return Skipped.SIZE
+    if not (freshness := Freshness.of(head.headers)).is_fresh:
+        return Skipped.DIRECTIVE
+    verdict = (
+        judge_embeddings(content, ended=response.ended)
+        if flight.operation is Operation.EMBEDDING
+        else judge_generation(
+            head.headers.get("Content-Type", ""), content, ended=response.ended, is_json=flight.is_json
+        )
+    )
+    if isinstance(verdict, Skipped):
+        return verdict
+    body = tuple(bytes(content[start : start + PIECE_BYTES]) for start in range(0, len(content), PIECE_BYTES))
+    now, tokens = time.monotonic(), response.tokens.counted()
+    return Entry(_replayed(head), body, tokens, now - freshness.age_seconds, freshness.lifetime_seconds, now, verdict)
+
+
+def _replayed(head: web.StreamResponse) -> Headers:
+    kept = tuple((str(name), value) for name, value in head.headers.items() if not _OF_ONE_CALL.fullmatch(name))
+    return kept if "Date" in head.headers else (*kept, ("Date", formatdate(usegmt=True)))
+
+
+def _hit(headers: Headers, age_seconds: float) -> ProxiedResponse:
+    response = ProxiedResponse()
+    response.headers.extend(headers)
+    response.headers.update({RESULT_HEADER: "hit", "Age": str(int(age_seconds))})
+    return response
+
+
+async def _stream(
+    request: web.BaseRequest, proxied: ProxiedResponse, pieces: AsyncIterator[bytes], ended: Callable[[], bool]
+) -> web.StreamResponse:
+    """Send a response to one client. If the provider broke it off, break it off too."""
+    try:
+        await proxied.prepare(request)
+        async for piece in pieces:
+            await proxied.write(piece)
+        if ended():
+            await proxied.write_eof()
+            return proxied
+    except ConnectionError:
+        return Written(status=499)
+    Client(request).abort()
+    return Written(status=502)

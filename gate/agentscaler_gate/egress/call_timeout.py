@@ -1,0 +1,104 @@
+"""How long a provider call may be held, and whether a disconnect of the agent means that it timed out."""
+
+from __future__ import annotations
+
+import math
+import re
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from agentscaler_gate.egress.hold_end import HoldEnd
+from agentscaler_gate.protocols.upgrade import is_websocket
+from agentscaler_runtime.deadline import Deadline, earliest
+
+HOLD_SECONDS: Final = 60.0
+"""Maximum hold time for calls that do not state their timeout."""
+FIRST_ATTEMPT_SECONDS: Final = 30.0
+"""Maximum hold time of an SDK's first attempt. SDKs do not state their retry limit. A client with retries left sends
+the call again and is then held in full. A client with none gets the error, and can fall back to another model."""
+HANDSHAKE_SECONDS: Final = 2.0
+"""Maximum hold time of a WebSocket handshake. Clients wait about 10 s for it, and may fall back to HTTP."""
+MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
+"""The request header with which a client limits the hold time, in seconds."""
+_TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout", "x-server-timeout")
+"""Headers in which SDKs state their timeout: OpenAI's and Anthropic's for Python, their other SDKs, and Google's."""
+CONNECT_SECONDS, SDK_CONNECT_SECONDS, SDK_READ_SECONDS = 10.0, 5.0, 600.0
+"""The gate's connect timeout, and the default timeouts of the SDKs for Python. No SDK states its connect timeout."""
+_NEARLY: Final = 0.95
+
+
+class CallTimeout:
+    """The SDK's timeout for one call, measured from the call's arrival. `max_hold_seconds` replaces the default hold.
+
+    Attributes:
+        seconds: The timeout, if the client has stated it.
+        limit: The end of the longest hold. The SDK's retries after it are not held again.
+        release: When the client gets the provider's own response, even if the breaker is open. Its retry is held.
+        asks_for_hold: Whether the client has stated how long the call may be held.
+        is_capped: Whether the user has, and the client has not.
+        connect_seconds: How long the client would wait for a connection by default.
+        sdk_may_retry: Whether this is an SDK's first attempt, and the client has not stated it.
+        is_only_attempt: Whether the client is one of Google's SDKs, which by default do not retry.
+
+    Raises:
+        ValueError: The client's limit on the hold time is invalid.
+    """
+
+    def __init__(self, headers: Mapping[str, str], max_hold_seconds: float | None = None) -> None:
+        self._heard_at = time.monotonic()
+        self.seconds = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
+        self.connect_seconds = SDK_CONNECT_SECONDS if _TIMEOUT_HEADERS[0] in headers else CONNECT_SECONDS
+        self.asks_for_hold = MAX_HOLD_HEADER in headers
+        self.is_capped = max_hold_seconds is not None and not self.asks_for_hold
+        self.sdk_may_retry = not self.asks_for_hold and headers.get("x-stainless-retry-count") == "0"
+        self.is_only_attempt = "x-goog-api-client" in headers
+        now = self._heard_at
+        if max_hold_seconds is None:
+            max_hold_seconds = math.inf if self.seconds else HOLD_SECONDS
+        limits = [
+            Deadline(now + (self.seconds or math.inf) / 2, HoldEnd.HALF_OF_TIMEOUT),
+            Deadline(now + max_hold_seconds, HoldEnd.MAX_HOLD),
+        ]
+        if is_websocket(headers):
+            limits.append(Deadline(now + HANDSHAKE_SECONDS, HoldEnd.HANDSHAKE))
+        self.limit = earliest(limits)
+        if self.sdk_may_retry:
+            self.release = Deadline(now + FIRST_ATTEMPT_SECONDS, HoldEnd.FIRST_ATTEMPT)
+        else:
+            self.release = Deadline(now + _max_hold_seconds(headers), HoldEnd.MAX_HOLD_HEADER)
+
+    @property
+    def left_seconds(self) -> float:
+        """How much longer the call may be held before it is sent."""
+        return max(0.0, self.limit.at - time.monotonic())
+
+    @property
+    def exhausted(self) -> bool:
+        """Whether a disconnect at this moment is due to the SDK's timeout."""
+        return self.seconds is not None and time.monotonic() - self._heard_at >= _NEARLY * self.seconds
+
+    def needs_restart(self, answer_seconds: float) -> bool:
+        """Return whether a response that takes this long fits into the timeout, but not into the rest of it."""
+        return self.seconds is not None and 0 < self.seconds - answer_seconds < time.monotonic() - self._heard_at
+
+    def restart(self) -> None:
+        """Restart the timeout because a part of the response has arrived."""
+        self._heard_at = time.monotonic()
+
+
+def _max_hold_seconds(headers: Mapping[str, str]) -> float:
+    text = headers.get(MAX_HOLD_HEADER)
+    if text is None:
+        return math.inf
+    if not re.fullmatch(r"[0-9]{1,6}(\.[0-9]{1,6})?", text):
+        raise ValueError(f"The header {MAX_HOLD_HEADER} must be a number of seconds, such as 0 or 2.5.")
+    return float(text)
+
+
+def _seconds(text: str | None) -> float | None:
+    try:
+        seconds = float(text or 0)
+    except ValueError:
+        return None
+    return seconds if 0 < seconds < math.inf else None

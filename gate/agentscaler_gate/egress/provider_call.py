@@ -1,0 +1,257 @@
+"""One call from the agent to a provider, including its retries."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from functools import partial
+from typing import Final
+
+from aiohttp import (
+    ClientConnectorError,
+    ClientError,
+    ClientHttpProxyError,
+    ClientResponse,
+    ClientSession,
+    ClientSSLError,
+    ClientTimeout,
+    ConnectionTimeoutError,
+    web,
+)
+from yarl import URL
+
+from agentscaler_gate.egress.call_timeout import MAX_HOLD_HEADER
+from agentscaler_gate.egress.follow_up import FollowUps
+from agentscaler_gate.egress.hold import Hold
+from agentscaler_gate.egress.metrics import EgressMetrics, client_error
+from agentscaler_gate.egress.provider_error import ResponseStart
+from agentscaler_gate.egress.recipient import Recipient
+from agentscaler_gate.egress.socket_responses import SocketResponses
+from agentscaler_gate.egress.token_usage import RealtimeUsage, TokenUsage
+from agentscaler_gate.egress.upstream import Upstream
+from agentscaler_gate.protocols.upgrade import is_websocket
+from agentscaler_gate.transport.http import ProxiedResponse, Written, end_to_end, reason, refusal
+from agentscaler_gate.transport.tunnel import tunnel
+from agentscaler_gate.work.tracker import Work
+from agentscaler_runtime import Call
+from agentscaler_runtime.target import Operation
+
+_START_SECONDS: Final = 5.0
+"""Maximum time for which the response headers are withheld while the beginning of the body is awaited."""
+_PREAMBLE_SECONDS: Final = 0.5
+"""The same after a preamble. A refusal follows it at once, whereas a model can reason for minutes."""
+
+log = logging.getLogger(__name__)
+
+
+class _HungUpError(Exception):
+    """The agent disconnected. This does not count as a provider failure."""
+
+
+class _TimedOutError(_HungUpError, TimeoutError):
+    """The agent disconnected because its timeout expired."""
+
+
+@dataclass(frozen=True, slots=True)
+class Destination:
+    """Where a call is sent. `timeout_seconds` limits each attempt, including its response."""
+
+    session: ClientSession
+    upstream: Upstream
+    url: URL
+    follow_ups: FollowUps
+    timeout_seconds: float | None
+
+
+class ProviderCall:
+    """One proxied call. Headers and bodies are never logged, because they contain API keys and user content."""
+
+    def __init__(
+        self, hold: Hold, metrics: EgressMetrics, destination: Destination, recipient: Recipient, work: Work
+    ) -> None:
+        self._work = work
+        self._hold, self._metrics, self._destination, self._recipient = hold, metrics, destination, recipient
+        self._request, self._provider, self._client_timeout = hold.request, hold.provider, hold.timeout
+        self._timeout_seconds = None if "Upgrade" in hold.request.headers else destination.timeout_seconds
+        self._throttled: web.Response | None = None
+        self._has_warned = False
+
+    async def forward(self) -> web.StreamResponse:
+        """Retry the call until the provider responds or the hold time is over."""
+        while True:
+            with self._metrics.pausing(self._provider.name):
+                is_sent = await self._hold.wait()
+            if not is_sent:
+                if self._throttled is not None:
+                    return self._throttled
+                if self._hold.call.futile_by:
+                    return refusal(503, "The call was held, and the client of its run does not wait for longer.", 1)
+                if self._hold.is_late:
+                    return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)
+                what = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
+                return self._error(503, what, is_silent=self._hold.health.is_silent)
+            self._throttled = None
+            if (response := await self._attempt()) is not None:
+                return response
+
+    async def _attempt(self) -> web.StreamResponse | None:
+        """Send the call once. Return the response for the agent, or None if the call is held."""
+        call: Call | None = None
+        limit = asyncio.timeout(None)
+        try:
+            async with self._provider.call(target=self._hold.target, history=self._hold.history) as call:
+                try:
+                    with self._hold.attempt():
+                        async with asyncio.timeout(self._timeout_seconds) as limit:
+                            return await self._send(call)
+                except (asyncio.CancelledError, ConnectionError) as error:
+                    if not self._recipient.gone:
+                        raise
+                    raise (_TimedOutError if self._client_timeout.exhausted else _HungUpError) from error
+                except ClientError as error:
+                    call.refused = _never_connected(error)
+                    raise
+        except _HungUpError as error:
+            if isinstance(error, TimeoutError):
+                self._hold.timed_out(by_client=True)
+            return Written(status=499)
+        except ClientError as error:
+            return self._disconnected(error)
+        except TimeoutError:
+            if not limit.expired():
+                raise
+            self._hold.timed_out(by_client=False)
+            what = f"Provider {self._provider.name} did not respond within {self._timeout_seconds:g} s."
+            return self._error(504, f"{what} To wait longer, raise spec.gate.callTimeoutSeconds.")
+        finally:
+            if call is not None and (outcome := call.outcome or client_error(call.status)):
+                self._metrics.calls.labels(self._provider.name, outcome).inc()
+
+    async def _send(self, call: Call) -> web.StreamResponse | None:
+        request, to = self._request, self._destination
+        headers = end_to_end(request.headers)
+        for name in ("Host", "Expect", MAX_HOLD_HEADER):
+            headers.popall(name, None)
+        headers["Accept-Encoding"] = "identity"  # tokens cannot be counted in a compressed response
+        socket = is_websocket(request.headers)
+        if socket:
+            headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
+            headers.popall("Sec-WebSocket-Extensions", None)  # the same holds for compressed frames
+        async with to.session.request(
+            request.method,
+            to.url,
+            headers=headers,
+            data=self._hold.body.pieces() if request.body_exists else None,
+            allow_redirects=False,
+            proxy=to.upstream.proxy,
+            ssl=to.upstream.tls,
+            # A fallback must not wait longer than without a gate, however many addresses the provider has.
+            timeout=to.session.timeout
+            if self._hold.applies
+            else ClientTimeout(connect=self._client_timeout.connect_seconds),
+        ) as provider_response:
+            start = ResponseStart(provider_response.status, provider_response.headers)
+            # The stream of a session may send nothing until its client has seen the headers.
+            may_fail = self._hold.target.operation is Operation.GENERATION
+            if start.status != 200 or (may_fail and self._hold.is_repeatable):
+                await self._read_start(provider_response, start)
+            if start.complete or start.status != 200 or not may_fail:
+                self._answered(call, start)
+            if start.status == 401 and self._hold.has_waited:  # clients renew a token for a retry, but not after 401
+                return refusal(503, "The credential was refused after the call was held. It may have expired.", 1)
+            if socket and provider_response.status == 101:
+                await self._tunnel(provider_response)
+                return Written(status=101)
+            # An exhausted quota has no outcome, and neither has a mistake of the client.
+            has_failed = call.outcome not in (None, "success")
+            if has_failed and self._hold.failed(None if start.is_unsent else start.status, start.delay_seconds):
+                if start.status == 429:
+                    headers = end_to_end(provider_response.headers)
+                    headers.popall("Content-Length", None)
+                    self._throttled = web.Response(status=provider_response.status, headers=headers, body=start.data)
+                return None
+            self._hold.body.release()  # a stream can last minutes, and other calls need the space
+            return await self._forward(call, provider_response, start)
+
+    async def _tunnel(self, provider_response: ClientResponse) -> None:
+        request, provider = self._request, self._provider
+        usage = RealtimeUsage(partial(self._metrics.count_tokens, provider.name, "POST", request.path))
+        if not request.path.endswith("/responses"):  # a session, such as a voice call, is one call
+            await tunnel(request, provider_response, on_agent_data=usage.read)
+            return
+        # A response does not wait for a slot. The client's pings would wait behind it, and the socket would time out.
+        responses = SocketResponses(provider.with_slot, self._work.provider_call)
+
+        def read(piece: bytes) -> None:
+            usage.read(piece)
+            responses.read(piece)
+
+        with provider.without_slot(), closing(responses):
+            await tunnel(request, provider_response, on_agent_data=read)
+
+    def _answered(self, call: Call, start: ResponseStart) -> None:
+        call.answered(start.status, start.data)
+        if call.outcome == "success":
+            self._hold.succeeded()
+
+    async def _read_start(self, provider_response: ClientResponse, start: ResponseStart) -> None:
+        # A client that gets no pings meanwhile must not time out.
+        seconds = min(_START_SECONDS, self._client_timeout.left_seconds) if start.status == 200 else _START_SECONDS
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds) as limit:
+                while not start.complete:
+                    start.read(await provider_response.content.readany())
+                    if start.has_preamble:
+                        soon = asyncio.get_running_loop().time() + _PREAMBLE_SECONDS
+                        limit.reschedule(min(limit.when() or soon, soon))
+
+    async def _forward(self, call: Call, provider_response: ClientResponse, start: ResponseStart) -> ProxiedResponse:
+        response, tokens, to = ProxiedResponse(), TokenUsage(), self._destination
+        response.set_status(provider_response.status, provider_response.reason)
+        response.headers.extend(end_to_end(provider_response.headers))
+        to.follow_ups.rewrite(response.headers, to.upstream, to.url, self._request.host)
+
+        def read(piece: bytes) -> None:
+            self._client_timeout.restart()
+            tokens.read(piece)
+            start.read(piece)
+            if start.complete and start.status != call.status:  # too late for a retry, but the breaker must know
+                self._answered(call, start)
+
+        try:
+            if start.data:
+                self._client_timeout.restart()
+                tokens.read(start.data)
+            await self._recipient.deliver(response, start.data, provider_response, read)
+            return response
+        finally:
+            self._metrics.count_tokens(self._provider.name, self._request.method, self._request.path, tokens)
+
+    def _disconnected(self, error: ClientError) -> web.StreamResponse | None:
+        name, recipient = self._provider.name, self._recipient
+        if recipient.begun:
+            log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
+        elif not self._has_warned:
+            self._has_warned = True
+            log.warning("Provider %s did not respond: %s", name, reason(error))
+        if not recipient.begun and self._hold.failed(None if _never_connected(error) else 502):
+            return None
+        if isinstance(error, ConnectionTimeoutError) and self._hold.keeps_connecting():
+            return None
+        return self._error(502, f"Provider {name} did not respond.", 1, is_silent=True)
+
+    def _error(self, status: int, what: str, delay: int | None = None, is_silent: bool = False) -> web.StreamResponse:
+        # An agent that handles a silent provider expects a connection error, and may not fall back on a status.
+        if self._recipient.begun or (is_silent and not self._hold.applies):
+            self._recipient.abort()
+            return Written(status=status)
+        return refusal(status, what, delay)
+
+
+def _never_connected(error: ClientError) -> bool:
+    """Return whether a connection could not be opened. TLS errors are excluded, because waiting does not fix them."""
+    if isinstance(error, ClientHttpProxyError):
+        return error.status >= 500  # the forward proxy could not open the tunnel
+    return isinstance(error, ClientConnectorError | ConnectionTimeoutError) and not isinstance(error, ClientSSLError)

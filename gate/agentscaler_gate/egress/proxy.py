@@ -1,0 +1,173 @@
+"""The egress proxy. It forwards the agent's calls to model providers and holds them during an outage."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import time
+from collections.abc import Collection, Iterable, Mapping
+from typing import Final, Self
+
+from aiohttp import web
+from yarl import URL
+
+from agentscaler_gate.egress.azure import MISDIRECTED, is_for_azure
+from agentscaler_gate.egress.body import ALL_BODIES_BYTES, Body, BufferPool
+from agentscaler_gate.egress.cache.request import Scope, cache_key
+from agentscaler_gate.egress.cache.response_cache import CachedCall, ResponseCache
+from agentscaler_gate.egress.call_timeout import CONNECT_SECONDS, CallTimeout
+from agentscaler_gate.egress.follow_up import FollowUps
+from agentscaler_gate.egress.hold import EMBEDDINGS, Hold, Holds
+from agentscaler_gate.egress.metrics import EgressMetrics
+from agentscaler_gate.egress.provider_call import Destination, ProviderCall
+from agentscaler_gate.egress.recipient import Client, Recipient
+from agentscaler_gate.egress.upstream import Upstream, forward_proxy, trusted_certificates
+from agentscaler_gate.transport.http import refusal, session
+from agentscaler_gate.work.tracker import Work
+from agentscaler_runtime import Runtime
+from agentscaler_runtime.target import Target
+
+PROVIDERS: Final = {
+    "openai": URL("https://api.openai.com"),
+    "anthropic": URL("https://api.anthropic.com"),
+    "google": URL("https://generativelanguage.googleapis.com"),
+}
+_KEPT_SECONDS: Final = 4.0
+"""Maximum idle time of a reused connection. uvicorn, which often serves self-hosted models, closes it after 5 s."""
+_SPACE_POLL_SECONDS: Final = 0.25
+
+
+def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
+    """Parse `NAME=URL` arguments.
+
+    Raises:
+        ValueError: An argument is invalid, or a name is used twice.
+    """
+    providers: dict[str, URL] = {}
+    for text in texts:
+        name, _, address = text.partition("=")
+        try:
+            url = URL(address)
+        except ValueError:
+            url = URL()
+        # The URL may come from a Secret, so error messages never quote it.
+        if not re.fullmatch(r"[\w.-]+", name):
+            raise ValueError("The value must begin with a name. Use NAME=URL, such as openai=https://api.openai.com.")
+        if url.scheme not in ("http", "https") or not url.host:
+            raise ValueError(
+                f"The URL of {name} is not valid. Use an HTTP or HTTPS URL, such as https://api.openai.com."
+            )
+        if url.user or url.query_string or url.fragment:
+            raise ValueError(
+                f"The URL of {name} must not contain credentials, a query or a fragment. "
+                "The agent sends its API key with each call."
+            )
+        if name in providers:
+            raise ValueError(f"The name {name} is used twice. Give each provider a unique name.")
+        providers[name] = url
+    return providers
+
+
+def parse_never_hold(texts: Iterable[str], providers: Collection[str]) -> frozenset[str]:
+    """Check `NAME` and `NAME/embeddings` arguments.
+
+    Raises:
+        ValueError: An argument names no provider.
+    """
+    for text in texts:
+        if text.removesuffix(EMBEDDINGS) not in providers:
+            raise ValueError(f"{text!r} is not a provider. Use one of {', '.join(providers)}, or NAME{EMBEDDINGS}.")
+    return frozenset(texts)
+
+
+class EgressProxy:
+    """Handles the agent's provider calls. Use it as an async context manager."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        work: Work,
+        providers: Mapping[str, URL],
+        cache: Scope | None = None,
+        *,
+        never_hold: Collection[str] = (),
+        max_hold_seconds: float | None = None,
+        timeout_seconds: float | None = None,
+    ) -> None:
+        """Set up the routes without connecting.
+
+        Args:
+            runtime: Holds the providers' circuit breakers and the number of runs in flight.
+            work: Knows which runs a call can belong to.
+            providers: URLs by provider name. Each provider is served under `/NAME`.
+            cache: The calls whose responses are cached, or None for no cache.
+            never_hold: The providers, or their embeddings, whose errors the agent handles.
+            max_hold_seconds: The longest hold of a call, or None for the default.
+            timeout_seconds: The longest duration of an attempt, or None for no limit.
+        """
+        self._runtime = runtime
+        tls = trusted_certificates()
+        self._upstreams = {name: Upstream(name, url, forward_proxy(name, url), tls) for name, url in providers.items()}
+        self._metrics = EgressMetrics(runtime.metrics.registry, [runtime.provider(name) for name in providers])
+        self.holds = Holds(runtime, work, never_hold)
+        self._timeout_seconds = timeout_seconds
+        self._max_hold_seconds = max_hold_seconds
+        self._pool = BufferPool(ALL_BODIES_BYTES)
+        self._follow_ups = FollowUps()
+        self._cache = None if cache is None else ResponseCache(runtime, providers, cache, work.only_new_runs_since)
+
+    @property
+    def buffered_bytes(self) -> int:
+        """The size of the buffered request bodies and of the cacheable responses in transit."""
+        return self._pool.used_bytes + (0 if self._cache is None else self._cache.in_transit_bytes)
+
+    async def __aenter__(self) -> Self:
+        self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=CONNECT_SECONDS)
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._session.close()
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Forward a call to its provider, or reject it after the hold time."""
+        found = self._destination(request.raw_path)
+        if found is None:
+            return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._upstreams)}.", None)
+        try:
+            timeout = CallTimeout(request.headers, self._max_hold_seconds)
+        except ValueError as error:
+            return refusal(400, str(error), None)
+        upstream, url = found
+        if upstream.base.origin() == PROVIDERS["openai"] and is_for_azure(url, request.headers):
+            return refusal(400, MISDIRECTED, None)
+        provider = self._runtime.provider(upstream.name)
+        with Body(request, self._pool) as body:
+            # A body that is not buffered cannot be retried. While the provider is healthy, nothing waits for space,
+            # because the buffer must not limit the concurrency.
+            while body.lacks_space and provider.is_failing and self._may_hold(request, provider.name, timeout):
+                with self._metrics.pausing(provider.name):
+                    await asyncio.sleep(_SPACE_POLL_SECONDS)
+            await body.buffer()
+            target = Target.of(request.method, url.raw_path_qs, request.headers, body.content if body.whole else b"")
+
+            async def send(recipient: Recipient) -> web.StreamResponse:
+                if self._runtime.running == 0:
+                    self._metrics.outside_runs.inc()
+                hold = Hold(self.holds, request, body, provider, target=target, timeout=timeout)
+                destination = Destination(self._session, upstream, url, self._follow_ups, self._timeout_seconds)
+                return await ProviderCall(hold, self._metrics, destination, recipient, self.holds.work).forward()
+
+            if self._cache is None or not self._cache.accepts(request, target, body):
+                return await send(Client(request))
+            key = cache_key(upstream.name, str(url), request.headers, body.content)
+            return await self._cache.respond(request, CachedCall(upstream.name, target.operation, key, body, send))
+
+    def _destination(self, path_and_query: str) -> tuple[Upstream, URL] | None:
+        name, _, path = path_and_query.removeprefix("/").partition("/")
+        if upstream := self._upstreams.get(name):
+            return upstream, upstream.url(path)
+        return self._follow_ups.upload(path_and_query)
+
+    def _may_hold(self, request: web.BaseRequest, provider: str, timeout: CallTimeout) -> bool:
+        has_time = time.monotonic() < min(timeout.limit.at, timeout.release.at)
+        return has_time and self.holds.applies(provider, Target.of(request.method, request.path, {}).operation)

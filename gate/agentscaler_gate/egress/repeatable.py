@@ -1,0 +1,44 @@
+"""The calls that are known to change nothing at the provider. Only these are sent twice."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from agentscaler_gate.egress.harmless_tools import has_only_harmless_tools
+from agentscaler_runtime.target import top_level_field
+
+_MODEL_PATH: Final = re.compile(
+    r"(/(chat/completions|moderations|rerank|count_tokens|input_tokens|images/(generations|edits|variations)"
+    r"|audio/(speech|transcriptions|translations))|/(models|tunedModels|endpoints)/[^/]+:"
+    r"((streamG|g)enerateContent|(streamRawP|rawP|p)redict|embedContent|batchEmbedContents|countTokens)"
+    r"|/model/.+/(converse(-stream)?|invoke(-with-response-stream)?|count-tokens))/?$"
+)
+"""Endings that only a model's API has."""
+_COMMON_PATH: Final = re.compile(
+    r"(/(completions|responses|embeddings)|(^/[^/]+|/api|/v\d\w*|/models/[^/]+)"
+    r"/(chat|messages|generate|complete|embed|tokenize|interactions))/?$"
+)
+"""Endings that any API can have, so the body must confirm them. Only OpenAI's may follow any prefix."""
+_PROMPT: Final = re.compile(rb'"(messages|chat_history|texts)"\s*:\s*\[|"(input|prompt|text_input)"\s*:')
+_PROMPT_WITHOUT_MODEL: Final = re.compile(rb'"(inputs|sampling_params)"\s*:|"prompt"\s*:\s*\{')
+"""Servers with a single model, such as TGI and SGLang, and OpenAI's stored prompts."""
+_STATEFUL_PATH: Final = re.compile(r"./((agents|assistants|chats|conversations|sessions|threads)/[^/]+|async)/")
+_STATEFUL_FIELD: Final = re.compile(
+    rb'"background"\s*:\s*true|"(conversation|thread|(conversation|chat|thread)(_id|Id))"\s*:\s*["{]'
+    rb'|"(container|environment)"\s*:\s*["{]|"(mcp_servers|mcpServers)"\s*:\s*(\[\s*)?["{]'
+)
+"""State that the provider keeps, a sandbox, or remote tools that are not listed among the tools."""
+
+
+def is_repeatable(method: str, path: str, model: str, body: bytes | bytearray) -> bool:
+    """Return whether a call only reads or computes. The path begins with the provider's name."""
+    if method != "POST":
+        return method in ("GET", "HEAD")
+    is_known = _MODEL_PATH.search(path) or (
+        _COMMON_PATH.search(path)
+        and ((model and top_level_field(_PROMPT, body)) or top_level_field(_PROMPT_WITHOUT_MODEL, body))
+    )
+    if not is_known or _STATEFUL_PATH.search(path):
+        return False
+    return not top_level_field(_STATEFUL_FIELD, body) and has_only_harmless_tools(body)

@@ -1,0 +1,55 @@
+"""Connects the proxy to the two direct signs that the agent is full, and exports them as metrics.
+
+`refusals.py` finds the concurrency above which the agent refuses runs, and `probes.py` counts slow readiness probes.
+
+Invariant: a 429 or 503 does not count as the agent's own refusal if a model provider refused any call during the run.
+
+Example: a run starts at 10.0 s, the egress proxy returns a 429 at 10.2 s, and the agent responds with 429 at 10.3 s.
+The agent has probably passed on the provider's response, so this run is no evidence of a limit in the agent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+
+from prometheus_client.metrics_core import GaugeMetricFamily, Metric
+from prometheus_client.registry import Collector
+
+from agentscaler_gate.inbound.probes import Probes
+from agentscaler_gate.inbound.refusals import Refusals, Ticket
+from agentscaler_gate.transport.http import REFUSAL_STATUSES
+from agentscaler_gate.work.tracker import Work
+from agentscaler_runtime import Runtime
+
+
+class Overload(Collector):
+    """The signs of overload of one agent. `listens` returns whether the agent accepts connections."""
+
+    def __init__(self, runtime: Runtime, work: Work, listens: Callable[[], bool]) -> None:
+        self._work = work
+        self._refusals = Refusals(work.clock)
+        self.probes = Probes(runtime.metrics.registry, lambda: runtime.ready and listens())
+        runtime.metrics.registry.register(self)
+
+    def run_started(self) -> Ticket:
+        """Record that a run has got a worker. Pass the result to `run_ended`."""
+        return self._refusals.start()
+
+    def run_ended(self, ticket: Ticket, status: int | None) -> None:
+        """Record the end of a run, with the agent's status code, or None if it did not respond."""
+        # A provider's limit on concurrent calls depends on the load too, but more pods do not raise it.
+        provider_refused = self._work.call_refused_at >= ticket.started_at
+        self._refusals.finish(ticket, refused=status in REFUSAL_STATUSES and not provider_refused)
+
+    def accepted_concurrency(self) -> int | None:
+        """Return the number of concurrent runs above which the agent refuses runs, if it is known."""
+        return self._refusals.accepted_concurrency
+
+    def collect(self) -> Iterable[Metric]:
+        """Yield the gauge of the accepted concurrency. The series is absent while no limit is known."""
+        if (runs := self.accepted_concurrency()) is not None:
+            yield GaugeMetricFamily(
+                "agent_accepted_concurrency",
+                "Number of concurrent runs above which the agent refuses runs.",
+                value=runs,
+            )

@@ -1,0 +1,194 @@
+"""The relays of a gate that has *peers*, which are the gates of the service's other pods.
+
+Question: what must a transfer record, so that the gates can route later requests and avoid broken pods?
+
+`MemberRelay` transfers a request to this pod's agent, and `PeerRelay` transfers one to a peer. Both look for *handles*
+in the response to a run. A handle is an ID, such as that of a job or an MCP task, that only the issuing pod knows.
+
+Invariant: these relays send a request a second time only if it is idempotent and has no body.
+
+Example: the agent of pod A answers a run with 202 and the job ID `j42`. The client's `GET /jobs/j42` reaches pod B,
+whose agent responds with 404. B's gate asks its peers, learns that A owns the job, and forwards the request there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Final
+
+from aiohttp import ClientResponse, web
+
+from agentscaler_gate.inbound.exchange import Exchange
+from agentscaler_gate.inbound.relay import AgentRelay, Relay
+from agentscaler_gate.peers import protocol
+from agentscaler_gate.peers.group import Group
+from agentscaler_gate.peers.link import RefusedError
+from agentscaler_gate.peers.members import Peer
+from agentscaler_gate.peers.protocol import Forwarded
+from agentscaler_gate.peers.sessions import Sessions, SessionType
+from agentscaler_gate.transport.agent import Agent
+from agentscaler_gate.transport.http import refusal
+from agentscaler_runtime import Runtime
+
+_IDEMPOTENT_METHODS: Final = ("GET", "HEAD", "DELETE")
+"""The methods with which clients poll or cancel a job. The gate can safely send them to a second pod."""
+
+
+class JobElsewhereError(Exception):
+    """The agent does not know the job that a request names, and the agent of a peer does."""
+
+    def __init__(self, peer: Peer) -> None:
+        super().__init__()
+        self.peer = peer
+
+
+class MemberRelay(AgentRelay):
+    """The relay to this pod's agent. With `from_peer`, it handles the requests that peers have forwarded."""
+
+    def __init__(self, runtime: Runtime, agent: Agent, sessions: Sessions, group: Group, *, from_peer: bool) -> None:
+        super().__init__(runtime, agent, sessions)
+        self._group = group
+        self._from_peer = from_peer
+
+    def record_run_status(self, status: int) -> None:
+        """Record the outcome of a run for the pod's health."""
+        self._group.ran(status)
+
+    async def transfer(self, exchange: Exchange) -> web.StreamResponse:
+        """Let the agent serve the request, and time a run. A pod that ends its runs far too soon may be broken."""
+        if not exchange.is_run or exchange.can_idle:
+            return await super().transfer(exchange)
+        run_ended = self._group.pace.started(exchange.route)
+        try:
+            return await super().transfer(exchange)
+        finally:
+            is_full_run = exchange.run is not None and not exchange.run.is_quick
+            run_ended(exchange.response.prepared and is_full_run)
+
+    def open(self, exchange: Exchange, peer_headers: tuple[str, ...] = ()) -> Awaitable[ClientResponse]:
+        """Send the request to the agent, without the headers that a forwarding peer has added."""
+        return super().open(exchange, protocol.REQUEST_HEADERS if self._from_peer else peer_headers)
+
+    async def responded(self, exchange: Exchange, response: ClientResponse) -> None:
+        """Examine the response headers. After a 404, first check whether the request belongs to another pod."""
+        if response.status == 404:
+            await self._raise_if_job_is_elsewhere(exchange)
+        await super().responded(exchange, response)
+
+    async def _raise_if_job_is_elsewhere(self, exchange: Exchange) -> None:
+        """Raise `JobElsewhereError` if a request that this pod answered with 404 polls the job of a peer.
+
+        Any URL can name a job, so the gate does not ask its peers before the local agent has responded.
+        """
+        request = exchange.request
+        is_already_routed = exchange.session is not None or self._from_peer
+        can_send_again = not exchange.is_run and not request.body_exists and request.method in _IDEMPOTENT_METHODS
+        if is_already_routed or not can_send_again:
+            return
+        if (peer := await self._group.owner_of_job(request.raw_path)) is not None:
+            raise JobElsewhereError(peer)
+
+    def reader(self, exchange: Exchange, response: ClientResponse) -> Callable[[bytes], None]:
+        """Return the function that examines each chunk of the response."""
+        return _with_handle_search(super().reader(exchange, response), self._group, exchange, response, local=True)
+
+    def should_rebalance(self, exchange: Exchange) -> bool:
+        """Return whether to close the client's connection. A peer chooses a pod for each request anyway."""
+        return not self._from_peer and super().should_rebalance(exchange)
+
+
+class PeerRelay(Relay):
+    """The relay of one request to a peer.
+
+    A request with `forwarded.ticket` is a run for which the peer has reserved a worker. Its outcome counts for the
+    peer's health. With `rebalance`, the request moves because this pod is busy, so the client should reconnect.
+    """
+
+    name_for_client = "pod that the request was forwarded to"
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        agent: Agent,
+        sessions: Sessions,
+        group: Group,
+        *,
+        peer: Peer,
+        forwarded: Forwarded,
+        rebalance: bool,
+    ) -> None:
+        super().__init__(runtime, agent)
+        self.name = f"gate at {peer.address}"
+        self._sessions = sessions
+        self._group = group
+        self._peer = peer
+        self._forwarded = forwarded
+        self._rebalance = rebalance
+        self._on_response = group.offers.sent(peer) if forwarded.ticket else None
+        """Tells the record of the peer's health that the run is no longer unanswered. It is called only once."""
+
+    async def transfer(self, exchange: Exchange) -> web.StreamResponse:
+        """Let the peer serve the request.
+
+        Raises:
+            NotSentError: The request is untouched, and can still go elsewhere.
+        """
+        result = None
+        try:
+            result = await super().transfer(exchange)
+        except RefusedError:  # the peer no longer knows this gate's key
+            result = refusal(503, "The request was not started because the pod that it was sent to has restarted.", 1)
+        finally:
+            status = exchange.final_status(result)
+            self._end_wait_for_response(status)
+            if self._forwarded.ticket and status is not None:
+                self._group.ran_at(self._peer, status)
+        return result
+
+    def _end_wait_for_response(self, status: int | None) -> None:
+        """End the wait for the response to an offered run. The status is None if its client left."""
+        if (on_response := self._on_response) is not None:
+            self._on_response = None
+            on_response(status)
+
+    def open(self, exchange: Exchange) -> Awaitable[ClientResponse]:
+        """Send the request, and wait for the response headers."""
+        link = self._group.link
+        return link.forward(self._peer, self._forwarded, exchange.request, exchange.body, upgrade=exchange.upgrade)
+
+    async def responded(self, _exchange: Exchange, response: ClientResponse) -> None:
+        """Record that the peer has responded, and remember it as the owner of the sessions that it names."""
+        self._end_wait_for_response(response.status)
+        if response.status < 400:
+            for session in self._sessions.named_in(response.headers):
+                self._group.locator.remember(session, self._peer)
+
+    def reader(self, exchange: Exchange, response: ClientResponse) -> Callable[[bytes], None]:
+        """Return the function that examines each chunk of the response."""
+        if not exchange.is_run:  # the peer tracks the work of a forwarded run
+            exchange.progress.responded(response.status, response.headers, local=False)
+        return _with_handle_search(exchange.progress.read, self._group, exchange, response, local=False)
+
+    def should_rebalance(self, _exchange: Exchange) -> bool:
+        """Return whether the request was forwarded because this pod is busy."""
+        return self._rebalance
+
+
+def _with_handle_search(
+    read: Callable[[bytes], None], group: Group, exchange: Exchange, response: ClientResponse, *, local: bool
+) -> Callable[[bytes], None]:
+    """Extend the reader of a run's response, so that it also finds the handles that the agent issues."""
+    is_routed_by_session = exchange.session is not None and exchange.session.kind != SessionType.HANDLE
+    if not exchange.is_run or is_routed_by_session:
+        return read
+    find_handles = group.affinity.reader(
+        exchange.request.raw_path, response.status, response.headers, json_rpc=bool(exchange.messages), local=local
+    )
+    if find_handles is None:
+        return read
+
+    def read_both(chunk: bytes) -> None:
+        find_handles(chunk)
+        read(chunk)
+
+    return read_both

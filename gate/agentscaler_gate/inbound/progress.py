@@ -1,0 +1,317 @@
+"""Follows one request and its response, to learn what work the agent still has.
+
+Question: would stopping the agent now lose something that this request has started, or is waiting for?
+
+The worker limiter knows only the runs that hold a worker. A drain must also wait for downloads, for streams that still
+deliver results, and for jobs that continue after their response. It must not wait for an idle stream, which can stay
+open for ever. This module tells these apart by the conventions of MCP, A2A, LangGraph, Gradio and Socket.IO, and
+reports its findings to `work.tracker.Work`.
+
+Invariant: `Progress` only reads the bytes that pass. It never changes or delays them.
+
+Example: a GET request opens an event stream. An event arrives at 10 s, and only heartbeats after that. `pending`
+returns 1 until 25 s, which is `QUIET_SECONDS` later, and then 0. From then on, a drain may close the stream.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from agentscaler_gate.protocols import jobs
+from agentscaler_gate.protocols.events import Event, Events, is_heartbeat
+from agentscaler_gate.protocols.sse_sessions import SseSession, response_in, session_key
+from agentscaler_gate.work.tracker import QUIET_SECONDS, Work, busy_until
+from agentscaler_runtime.json_rpc import Message
+from agentscaler_runtime.outcome import Outcome
+from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
+
+_EVENT_STREAM_TYPE: Final = "text/event-stream"
+"""The media type of server-sent events (SSE), the only stream format whose events the gate parses."""
+_OTHER_STREAM_TYPES: Final = re.compile(
+    r"application/(x-)?(ndjson|jsonl|json-seq|stream\+json)|multipart/x-mixed-replace"
+)
+"""The other media types of responses that can stay open while nothing happens."""
+_GRADIO_JOB_PATH: Final = re.compile(r"(/queue/join|/gradio_api/call/(v2/)?[^/]+)/?\Z")
+"""The paths on which Gradio accepts a job. The client then opens a stream for the result."""
+_GRADIO_STREAM_FOLLOWS_SECONDS: Final = 5.0
+"""How long an accepted Gradio job counts as work by itself. It only has to last until the client opens the stream."""
+_JOB_STREAM_PATH: Final = re.compile(r"(/queue/data|/gradio_api/call/.+/[^/]+|/threads/[^/]+/runs/[^/]+/stream)\Z")
+"""The streams that Gradio and LangGraph end together with the job. They are work even while they are silent."""
+_LANGGRAPH_RESULT_PATH: Final = re.compile(r"/threads/[^/]+/runs/([^/]+)/(join|stream)\Z")
+"""The paths on which a client waits for a background run of LangGraph. The first group is the run's ID."""
+_LANGGRAPH_RUN_PATH: Final = re.compile(r"/runs/(stream|wait)\Z")
+"""The paths of LangGraph runs, which continue if their client disconnects."""
+_MCP_VERSION_THAT_CANCELS_ON_CLOSE: Final = "2026-07-28"
+"""From this version of MCP on, a client cancels its request by closing the response. Versions compare as text."""
+_A2A_STREAM_PATH: Final = re.compile(r"(/message:stream|/tasks/[^/]+:subscribe)\Z")
+"""The paths of A2A's REST interface that stream the updates of a task."""
+_A2A_STREAM_METHODS: Final = frozenset(
+    {"message/stream", "tasks/resubscribe", "SendStreamingMessage", "SubscribeToTask"}
+)
+"""The JSON-RPC methods of A2A that stream the updates of a task."""
+
+
+class _StreamedSession(NamedTuple):
+    """A session of MCP's HTTP+SSE transport, with its key in the table of open sessions."""
+
+    key: str
+    session: SseSession
+
+
+class Progress:
+    """Follows one request, and reports the work that outlives it.
+
+    The proxy calls the methods in this order: `classified`, `sending`, `responded` or `upgraded`, `read` for each
+    chunk, `completed` or `client_left`, and `ended`. A request can skip to `ended` at any point.
+
+    Args:
+        work: The work of the agent.
+        sessions: The open MCP sessions with the HTTP+SSE transport, by key. All requests share this table.
+        target: The path and query of the request.
+        close: Closes the client's connection.
+
+    Attributes:
+        abandoned: Whether the request is a run whose client is known to have left before the result.
+        outcome: Reads the response to a run, to find a failure that has status 200. The relay sets it.
+    """
+
+    def __init__(self, work: Work, sessions: dict[str, SseSession], target: str, close: Callable[[], None]) -> None:
+        self.abandoned = False
+        self.outcome: Outcome | None = None
+        self._work = work
+        self._sse_sessions = sessions
+        self._close_connection = close
+
+        # The request.
+        self._target = target
+        self._path = target.partition("?")[0]
+        self._is_run = False
+        self._messages: tuple[Message, ...] = ()
+        """The JSON-RPC messages in the request body."""
+        self._sent_at: float | None = None
+        """When the request went to this pod's agent. None if it has not, for example because it is still queued."""
+        self._disconnect_cancels_run = False
+
+        # The response.
+        self._status = 0
+        """The status code, or 0 until the headers arrive."""
+        self._is_from_local_agent = True
+        self._is_stream = self._path.endswith("/socket.io/")
+        """Whether the response can stay open while nothing happens. That includes the long polls of Socket.IO."""
+        self._last_event_at = -math.inf
+        """When the stream last carried more than a heartbeat."""
+        self._awaits_result = False
+        """Whether the protocol says that a result is still to come on this stream, however long it is silent."""
+        self._event_parser: Events | None = None
+        self._json_body: bytearray | None = None
+        """The body so far, if it is JSON and small enough to describe a job."""
+        self._jobs_in_events: list[jobs.Job] = []
+        """The jobs in the last event that named any."""
+        self._socket_activity: MessageActivity | None = None
+        """Set if the connection has become a WebSocket or a subscription."""
+
+        # Socket.IO over long polling: the client sends with POST requests, and receives with GET requests.
+        self._polled_session: MessageActivity | None = None
+        """The session whose messages this GET request receives."""
+        self._polled_bytes = 0
+        self._posts_to_polling_session = False
+
+        # MCP over HTTP+SSE: the agent answers a POST with 202, and sends the result on the session's GET stream.
+        self._posted_session: SseSession | None = None
+        """The session to which this POST request sends its messages."""
+        self._streamed_session: _StreamedSession | None = None
+        """The session whose results this GET request receives."""
+
+    def pending(self) -> int:
+        """Return the number of results that the client is waiting for, not counting a run that has a worker."""
+        now = self._work.clock()
+        if (activity := self._socket_activity) is not None:
+            has_worker = self._is_run and activity.is_active
+            return not has_worker and now < busy_until(activity)
+        if self._is_run:
+            return 0
+        if self._streamed_session is not None:
+            return self._streamed_session.session.unanswered
+        if not self._is_stream:
+            return 1
+        return self._awaits_result or now < self._last_event_at + QUIET_SECONDS
+
+    def close(self) -> None:
+        """Close the connection if it is an idle stream or an idle WebSocket."""
+        if self._socket_activity is not None:
+            may_be_idle = not self._socket_activity.is_active
+        else:
+            may_be_idle = self._is_stream and not self._is_run
+        if may_be_idle and not self.pending():
+            self._close_connection()
+
+    def classified(self, messages: tuple[Message, ...], *, is_run: bool) -> None:
+        """Record the request's JSON-RPC messages, and whether it is a run."""
+        self._messages = messages
+        self._is_run = is_run
+
+    def sending(self, method: str, body_bytes: int | None, mcp_version: str = "") -> None:
+        """Record that the request is about to go to this pod's agent. `body_bytes` is None if the size is unknown."""
+        self._disconnect_cancels_run = mcp_version >= _MCP_VERSION_THAT_CANCELS_ON_CLOSE
+        self._sent_at = self._work.clock()
+        if method == "GET":
+            self._polled_session = self._work.polling.of(self._target)
+        elif method == "POST" and (polling_session := self._work.polling.of(self._target)) is not None:
+            self._posts_to_polling_session = True
+            # A body of unknown size counts as a real message, and not as a heartbeat.
+            polling_session.client_sent(HEARTBEAT_BYTES + 1 if body_bytes is None else body_bytes)
+        if self._is_run:
+            self._work.run_started(self)
+        if self._messages and (session := self._sse_sessions.get(session_key(self._target))) is not None:
+            self._posted_session = session
+            for message in self._messages:
+                session.sent(message)
+
+    def upgraded(self, activity: MessageActivity) -> None:
+        """Record that the connection has become a WebSocket or a subscription."""
+        self._status = 101
+        self._socket_activity = activity
+
+    def responded(self, status: int, headers: Mapping[str, str], *, local: bool = True) -> None:
+        """Record the response headers, and choose how to read the body. `local` is False if another pod sent them."""
+        self._status = status
+        self._is_from_local_agent = local
+        if self._posts_to_polling_session and 400 <= status < 500:  # the agent does not know the session
+            self._work.polling.forget(self._target)
+        media_type = headers.get("Content-Type", "").partition(";")[0].strip().lower()
+        is_uncompressed = "Content-Encoding" not in headers
+        if media_type == _EVENT_STREAM_TYPE or _OTHER_STREAM_TYPES.fullmatch(media_type):
+            self._stream_began(can_parse_events=media_type == _EVENT_STREAM_TYPE and is_uncompressed)
+        elif media_type.endswith("json") and is_uncompressed and status < 300:
+            self._json_body = bytearray()
+
+    def _stream_began(self, *, can_parse_events: bool) -> None:
+        self._is_stream = True
+        is_json_rpc_call = self._is_run and bool(self._messages)
+        self._awaits_result = is_json_rpc_call or self._is_a2a or _JOB_STREAM_PATH.search(self._path) is not None
+        # The events of an ordinary run reveal nothing, and there can be thousands of them.
+        is_ordinary_run = self._is_run and not self._awaits_result
+        if can_parse_events and not is_ordinary_run:
+            self._event_parser = Events(self._on_event)
+
+    def read(self, chunk: bytes) -> None:
+        """Examine a chunk of the response body. This runs for every chunk of every stream, so keep it cheap."""
+        if self.outcome is not None:
+            self.outcome.feed(chunk)
+        if self._polled_session is not None:
+            self._polled_bytes += len(chunk)
+        elif self._event_parser is not None:
+            self._event_parser.feed(chunk)
+        elif self._json_body is not None:
+            self._json_body += chunk
+            if len(self._json_body) > jobs.MAX_BYTES:
+                self._json_body = None
+        elif self._is_stream and not self._is_run and not is_heartbeat(chunk):
+            self._last_event_at = self._work.clock()
+
+    def _on_event(self, event: Event) -> None:
+        """Examine one server-sent event, according to the protocol of the stream."""
+        if self._messages and not self._is_a2a:  # the result of an MCP call can be a task that continues
+            self._jobs_in_events = jobs.jobs_in(event.data) or self._jobs_in_events
+        if self._streamed_session is not None:
+            if (response := response_in(event)) is not None:
+                self._streamed_session.session.answered(response.id)
+        elif event.name == b"endpoint" and not self._is_run:
+            self._open_sse_session(message_url=event.data.decode("latin-1"))
+        elif self._is_a2a:
+            if (is_unfinished := jobs.task_is_unfinished(event.data)) is not None:
+                self._awaits_result = is_unfinished
+        elif self._is_run:
+            if self._awaits_result and response_in(event) is not None:
+                self._awaits_result = False
+        elif not event.is_heartbeat:
+            self._last_event_at = self._work.clock()
+
+    def _open_sse_session(self, message_url: str) -> None:
+        """Record that this stream begins an MCP session, whose client will post its messages to `message_url`."""
+        key = session_key(message_url)
+        session = SseSession()
+        self._streamed_session = _StreamedSession(key, session)
+        # If the gate listed the session of another pod, it would no longer forward the session's messages to that pod.
+        if self._is_from_local_agent:
+            self._sse_sessions[key] = session
+
+    def completed(self) -> None:
+        """Record that the agent has sent the whole response."""
+        named_jobs = self._jobs_in_events if self._json_body is None else jobs.jobs_in(bytes(self._json_body))
+        self._report_jobs(named_jobs)
+        if not 200 <= self._status < 300 or self._sent_at is None:
+            return
+        if self._polled_session is not None:
+            self._polled_session.agent_sent(self._polled_bytes)
+        if self._is_run:
+            self._report_response_to_run(named_jobs, self._sent_at)
+        elif result_path := _LANGGRAPH_RESULT_PATH.search(self._path):
+            self._work.finished(result_path[1])
+
+    def _report_jobs(self, named_jobs: list[jobs.Job]) -> None:
+        """Report the jobs that the response names. Only a run starts a job. Other requests poll an existing one."""
+        for job in named_jobs:
+            if not job.unfinished:
+                self._work.finished(job.id)
+            elif self._is_run:
+                self._work.assume(job.id)
+            else:
+                self._work.still_running(job.id)
+
+    def _report_response_to_run(self, named_jobs: list[jobs.Job], sent_at: float) -> None:
+        """Report whether the work of a run has ended with its 2xx response, or continues in the background."""
+        if any(job.unfinished for job in named_jobs) or self._posted_session is not None:
+            self._work.responded_early()  # the job or the session already counts as work
+        elif _GRADIO_JOB_PATH.search(self._path):
+            self._work.responded_early()
+            self._work.assume(_GRADIO_JOB_PATH, _GRADIO_STREAM_FOLLOWS_SECONDS)  # all Gradio jobs share one key
+        elif self._status == 202:
+            self._work.responded_early()
+            self._work.assume(object())  # a job without a known ID, which can only expire
+        elif self._final_status() < 400:
+            self._work.run_completed(self._work.clock() - sent_at)
+
+    def client_left(self) -> None:
+        """Record that the client disconnected before the response ended."""
+        if not self._is_run or self._sent_at is None or self._socket_activity is not None:
+            return
+        has_responded = bool(self._status)
+        # A server stops an ordinary stream when it cannot write. Older MCP, A2A and LangGraph continue by design.
+        may_continue = self._awaits_result or _LANGGRAPH_RUN_PATH.search(self._path) is not None
+        left_before_result = not has_responded or (may_continue and self._final_status() < 400)
+        if not left_before_result:
+            self.completed()  # many clients close a stream at its last event
+            return
+        self.abandoned = True
+        if not self._disconnect_cancels_run:
+            seconds_in_agent = self._work.clock() - self._sent_at
+            self._work.run_abandoned(seconds_in_agent, has_responded=has_responded, run=self)
+
+    def ended(self) -> None:
+        """Release what the request holds, however it ended."""
+        status = self._final_status()
+        has_good_status = 0 < status < 400
+        self._work.run_ended(self, failed=self.abandoned or not has_good_status, status=status)
+        if self._posted_session is not None and self._status != 202:  # no result will follow on the session's stream
+            for message in self._messages:
+                self._posted_session.refused(message)
+        streamed = self._streamed_session
+        if streamed is not None and self._sse_sessions.get(streamed.key) is streamed.session:
+            del self._sse_sessions[streamed.key]
+        # Both are reference cycles, which would keep the request in memory until the garbage collector runs.
+        self._close_connection = lambda: None
+        self._event_parser = None
+
+    def _final_status(self) -> int:
+        """Return the status code, or the one that stands for a failure in the body. It is 0 without a response."""
+        return self._status if self.outcome is None else self.outcome.conclude()
+
+    @property
+    def _is_a2a(self) -> bool:
+        """Whether the request asks for the updates of an A2A task."""
+        has_a2a_method = any(message.method in _A2A_STREAM_METHODS for message in self._messages)
+        return has_a2a_method or _A2A_STREAM_PATH.search(self._path) is not None

@@ -1,0 +1,190 @@
+"""The inbound proxy of a gate that has *peers*, which are the gates of the service's other pods.
+
+Question: which pod serves this request?
+
+1. A request that a peer has forwarded stays in this pod.
+2. A request of a session goes to the pod that owns the session.
+3. A run that any pod can serve is *movable*. It goes to a peer if that peer reserves a worker for it. Such a
+   reservation is a *grant*. A peer can grant a worker while the run is queued here, or already when it arrives.
+4. Every other request stays in this pod.
+
+Invariant: a run executes in at most one pod. The gate tries another pod only after `NotSentError`, which guarantees
+that the first pod has not started the request.
+
+Example: a run arrives at a full pod, and waits there for 0.3 s until a peer grants a worker. The gate forwards the run,
+and the peer counts it with a queue wait of 0.3 s. If the peer cannot be reached, the run returns to the queue.
+"""
+
+from __future__ import annotations
+
+import time
+from contextlib import nullcontext, suppress
+from functools import partial
+from typing import cast
+
+from aiohttp import web
+
+from agentscaler_gate.inbound.exchange import Exchange
+from agentscaler_gate.inbound.peer_relays import JobElsewhereError, MemberRelay, PeerRelay
+from agentscaler_gate.inbound.proxy import InboundProxy, rejection
+from agentscaler_gate.peers import protocol
+from agentscaler_gate.peers.group import Group
+from agentscaler_gate.peers.link import NotSentError
+from agentscaler_gate.peers.locator import OwnerSilentError
+from agentscaler_gate.peers.members import Peer
+from agentscaler_gate.peers.offers import Grant
+from agentscaler_gate.peers.protocol import Forwarded
+from agentscaler_gate.peers.readiness import is_probe
+from agentscaler_gate.peers.sessions import Sessions
+from agentscaler_gate.transport.agent import Agent
+from agentscaler_gate.transport.http import refusal
+from agentscaler_runtime import RejectedError, RejectReason, Runtime
+from agentscaler_runtime.limiter import HandedOverError
+from agentscaler_runtime.run_queue import Admission
+
+
+class SharingProxy:
+    """Wraps the proxy of one pod. It answers peers, routes sessions, and hands runs over."""
+
+    def __init__(self, local: InboundProxy, runtime: Runtime, agent: Agent, sessions: Sessions, group: Group) -> None:
+        self._local = local
+        self._runtime = runtime
+        self._sessions = sessions
+        self._group = group
+        self._client_relay = MemberRelay(runtime, agent, sessions, group, from_peer=False)
+        self._peer_request_relay = MemberRelay(runtime, agent, sessions, group, from_peer=True)
+        self._new_peer_relay = partial(PeerRelay, runtime, agent, sessions, group)
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Forward a request to the agent or to a peer, or reject it."""
+        if (reply := await self._group.endpoint.intercept(request)) is not None:  # a message for the gate itself
+            return self._local.close_if_draining(reply)
+        is_from_peer = protocol.KEY in request.headers
+        if not is_from_peer:
+            return await self._local.receive(request, self._route_client_request)
+        forwarded = Forwarded.read(request.headers)
+        # A request with a ticket has a reserved worker, so it is a run. This gate's own rules could disagree, because
+        # two gates can have different settings during a rollout.
+        has_ticket = bool(forwarded.ticket)
+        return await self._local.receive(request, partial(self._serve_here, forwarded), known_run=has_ticket)
+
+    async def _route_client_request(self, exchange: Exchange) -> web.StreamResponse:
+        """Forward a client's request to the peer that owns its session. Without such a peer, continue in this pod."""
+        arrived_at = time.monotonic()
+        messages = exchange.messages
+        request = exchange.request
+        if exchange.session is None:
+            self._group.affinity.note_request(request.headers, request.raw_path, exchange.body.prefix)
+        try:
+            while peer := await self._group.destination(exchange.session, messages):
+                # The peer decides when its WebSocket is a run. Here it is an open connection like any other.
+                exchange.progress.classified(messages, is_run=exchange.is_run and not exchange.can_idle)
+                with suppress(NotSentError):  # the peer now counts as unreachable, so the loop will not retry it
+                    return await self._forward(exchange, peer, Forwarded(time.monotonic() - arrived_at))
+                exchange.progress.classified(messages, is_run=exchange.is_run)  # the request may stay here after all
+        except OwnerSilentError:
+            return refusal(
+                503, "The request was not forwarded because a pod that may own its session is not responding.", 5
+            )
+        return await self._serve_here(None, exchange)
+
+    async def _serve_here(self, forwarded: Forwarded | None, exchange: Exchange) -> web.StreamResponse:
+        """Serve a request that no peer's session claims. `forwarded` is None if it comes directly from a client."""
+        with self._sessions.serving(exchange.session):
+            if not exchange.is_run:
+                relay = self._client_relay if forwarded is None else self._peer_request_relay
+                return await self._pass_at_once(exchange, relay)
+            if exchange.session is not None and self._group.obligations.refuses_sessions:
+                # Peers keep sending the runs of this pod's sessions, so the drain would otherwise never end.
+                self._runtime.metrics.rejected.labels(RejectReason.DRAINING.value).inc()
+                return rejection(RejectedError(RejectReason.DRAINING, 1))
+            if forwarded is None:
+                return await self._run_here_or_at_peer(exchange)
+            with self._group.obligations.local_run():
+                return await self._local.run(exchange, self._peer_request_relay, self._group.receive_run(forwarded))
+
+    async def _pass_at_once(self, exchange: Exchange, relay: MemberRelay) -> web.StreamResponse:
+        """Forward a request that is not a run to the agent, and then to a peer if it names that peer's job."""
+        is_readiness_probe = is_probe(exchange.request.method, exchange.request.headers)
+        try:
+            with self._group.readiness.probe(exchange.upstream_status) if is_readiness_probe else nullcontext():
+                return await self._local.pass_at_once(exchange, relay)
+        except JobElsewhereError as found:
+            try:
+                return await self._forward(exchange, found.peer, Forwarded(0.0))
+            except NotSentError:
+                return refusal(503, "The request was not forwarded because its job's pod is not responding.", 5)
+
+    async def _run_here_or_at_peer(self, exchange: Exchange) -> web.StreamResponse:
+        """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits."""
+        group = self._group
+        request = exchange.request
+        arrived_at = time.monotonic()
+        # A session belongs to this pod. A WebSocket or a subscription would occupy two gates for as long as it is open.
+        stays_here = exchange.session is not None or exchange.can_idle
+        movable = not stays_here and group.affinity.may_move(request.headers, request.raw_path, exchange.messages)
+        grant: Grant | None = None
+
+        # The limiter calls this at the moment of a handover. `HandedOverError` alone would not do: a task that is
+        # canceled just then never sees the error, and could not release the grant.
+        def remember_grant(destination: object) -> None:
+            nonlocal grant
+            grant = cast("Grant", destination)
+
+        admission = Admission(movable=movable, on_hand_over=remember_grant)
+        kind = None if exchange.timed is None else exchange.timed.kind
+        try:
+            # A peer can be the better pod even if a worker is free here. The run holds that worker during the search,
+            # and uses it if no peer accepts.
+            may_move_early = movable and group.affinity.may_move_early(kind)
+            if may_move_early and group.early_offers.hold_worker(exchange.client):
+                grant = await group.early_offers.search(exchange.client, exchange.route)
+                waited_seconds = time.monotonic() - arrived_at
+                admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, reserved=grant is None)
+            while True:
+                if grant is None:
+                    with suppress(HandedOverError), group.obligations.local_run():
+                        return await self._local.run(exchange, self._client_relay, admission)
+                assert grant is not None  # from the early search, or from `remember_grant`
+                with suppress(NotSentError):
+                    forwarded = Forwarded(time.monotonic() - arrived_at, grant.ticket)
+                    # The scout is the pod that tries a higher concurrency. A run goes there even if this pod is not
+                    # busy, so the client need not reconnect.
+                    return await self._forward(exchange, grant.peer, forwarded, rebalance=not grant.to_scout)
+                # The run has not reached the peer, and returns to its place in this pod's queue.
+                grant = None
+                waited_seconds = time.monotonic() - arrived_at
+                admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, returning=True)
+        finally:
+            # A run that moves has already waited, so its client may give up before the peer has used the grant.
+            if grant is not None and not exchange.response.prepared:
+                group.offers.release(grant)
+
+    async def _forward(
+        self, exchange: Exchange, peer: Peer, forwarded: Forwarded, *, rebalance: bool = False
+    ) -> web.StreamResponse:
+        """Let a peer serve a request. The peer counts the run.
+
+        Raises:
+            NotSentError: The request is untouched, and can still go elsewhere.
+        """
+        group = self._group
+        arrived_at = time.monotonic() - forwarded.waited_seconds
+        sent = True
+        drain_must_wait = exchange.is_run and not exchange.can_idle
+        try:
+            with group.obligations.forwarded_run() if drain_must_wait else nullcontext():
+                relay = self._new_peer_relay(peer=peer, forwarded=forwarded, rebalance=rebalance)
+                result = await relay.transfer(exchange)
+        except NotSentError:
+            sent = False
+            raise
+        finally:
+            if sent and exchange.is_run:
+                group.metrics.runs.labels("sent").inc()
+            if sent and exchange.session is not None:
+                self._sessions.requests.labels("forwarded").inc()
+        is_own_error = isinstance(result, web.Response)  # a response of the peer is streamed, and has another class
+        if exchange.is_run and is_own_error:  # no peer has counted this run
+            self._runtime.metrics.count_run("error", time.monotonic() - arrived_at)
+        return self._local.close_if_draining(result)

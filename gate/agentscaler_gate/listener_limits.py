@@ -1,0 +1,121 @@
+"""The limits of the gate's listeners, and the division of its memory between them."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import resource
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from typing import Final
+
+from prometheus_client import CollectorRegistry
+
+from agentscaler_gate import cache_size
+from agentscaler_gate.transport.budget import MIB, Budget, Violations
+from agentscaler_gate.transport.connection import Limits
+from agentscaler_gate.transport.http import PIECE_BYTES
+from agentscaler_gate.transport.sockets import limit_reads, limit_tls_reads
+from agentscaler_runtime.cache import Cache
+from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
+
+INBOUND: Final = Limits()
+EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0, memory_wait_seconds=30.0)
+"""A call needs TLS buffers. It belongs to a run that is already in progress, so it may use the headroom. A burst
+of calls waits for memory, because a rejected call can fail its run."""
+ADMIN: Final = Limits(head_bytes=16_384, head_seconds=10.0)
+
+DEFAULT_LIMIT_BYTES: Final = 128 * MIB
+"""The memory limit that the gate assumes if its container has none."""
+_AT_REST_BYTES: Final = 44 * MIB
+_ADMIN_BYTES: Final = 4 * MIB
+"""The admin port has its own budget, so that clients cannot starve the probes and the `preStop` hooks."""
+_MIN_BYTES: Final = 8 * MIB
+_CHECK_SECONDS: Final = 0.5
+_MIN_READ_BYTES: Final = 4_096
+_ALL_READS_BYTES: Final = 8 * MIB
+"""The event loop reads from every ready socket before it forwards anything, so reads shrink as connections grow."""
+_TRIM_ABOVE_SHARE: Final = 0.7
+_TRIM_STEP_BYTES: Final = 4 * MIB
+
+log = logging.getLogger(__name__)
+
+
+class _Trimmer:
+    """Returns freed memory to the kernel. Otherwise a burst of small objects would add to an earlier one of buffers."""
+
+    def __init__(self, limit_bytes: int) -> None:
+        self._threshold_bytes = int(_TRIM_ABOVE_SHARE * limit_bytes)
+        self._trimmed_bytes = self._peak_used_bytes = 0
+
+    def trim_if_high(self, used_bytes: int) -> None:
+        """Trim if the process is large, and it has grown or connections have closed since the last time."""
+        size = resident_bytes() or 0
+        self._trimmed_bytes = min(self._trimmed_bytes, size)
+        self._peak_used_bytes = max(self._peak_used_bytes, used_bytes)
+        changed_bytes = max(size - self._trimmed_bytes, self._peak_used_bytes - used_bytes)
+        if size > self._threshold_bytes and changed_bytes > _TRIM_STEP_BYTES:
+            give_back()
+            self._trimmed_bytes, self._peak_used_bytes = resident_bytes() or 0, used_bytes
+
+
+@asynccontextmanager
+async def enforced_budgets(
+    registry: CollectorRegistry, limit_bytes: int | None = None, cache: Cache | None = None
+) -> AsyncIterator[tuple[Budget, Budget]]:
+    """Yield the budget of both proxies and that of the admin port, and enforce them during the context.
+
+    Args:
+        registry: The registry of the gate's metrics.
+        limit_bytes: The memory that the gate may use, or None for the limit of its container.
+        cache: The response cache, if any. It is capped to fit, and connections get what its size limit leaves.
+    """
+    if limit_bytes is None:
+        container = cgroup_budget()
+        default_bytes = DEFAULT_LIMIT_BYTES if cache is None else cache_size.DEFAULT_LIMIT_BYTES
+        limit_bytes = default_bytes if container is None else container.limit_bytes
+    if cache is not None:
+        cache.set_ceiling(cache_size.max_cache_bytes(limit_bytes))
+        if limit_bytes < cache_size.MIN_LIMIT_BYTES:
+            log.warning(
+                "The memory limit leaves little or no room for the cache. Raise it to at least %s MiB.",
+                cache_size.MIN_LIMIT_BYTES // MIB,
+            )
+
+    def capacity_bytes() -> int:
+        reserved_bytes = 0 if cache is None else cache_size.reserved_bytes(cache.limit_bytes)
+        return max(_MIN_BYTES, limit_bytes - reserved_bytes - _AT_REST_BYTES - _ADMIN_BYTES)
+
+    violations = Violations(registry)
+    trimmer = _Trimmer(limit_bytes)
+    proxies = Budget(capacity_bytes(), violations, trimmer.trim_if_high)
+    admin = Budget(_ADMIN_BYTES, violations)
+    proxies.export(registry)
+    _raise_open_file_limit()
+    limit_tls_reads(PIECE_BYTES)
+    loop = asyncio.get_running_loop()
+
+    timer: asyncio.Handle
+
+    def check() -> None:
+        nonlocal timer
+        timer = loop.call_later(_CHECK_SECONDS, check)
+        read_bytes = min(max(_ALL_READS_BYTES // (proxies.connections + 1), _MIN_READ_BYTES), PIECE_BYTES)
+        limit_reads(read_bytes)
+        proxies.capacity_bytes = capacity_bytes()  # the operator resizes the cache
+        proxies.check()
+        admin.check()
+        trimmer.trim_if_high(proxies.used_bytes)
+
+    timer = loop.call_soon(check)
+    try:
+        yield proxies, admin
+    finally:
+        timer.cancel()
+
+
+def _raise_open_file_limit() -> None:
+    """Allow as many sockets as the hard limit does. The soft limit is 1,024 under some container runtimes."""
+    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    with suppress(OSError, ValueError):
+        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))

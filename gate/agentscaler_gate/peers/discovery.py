@@ -1,0 +1,237 @@
+"""Resolution of `--peers`, and the hellos that identify the gates at those addresses.
+
+Invariant: only the list, DNS and existing peers add a peer. A hello from an unknown gate can make this gate look
+sooner, at a bounded rate, but it is never believed.
+
+A gate takes sessions only after its introduction, in which it meets every gate that may own one.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import ipaddress
+import logging
+import math
+import random
+import socket
+import time
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import Final
+
+from agentscaler_gate.peers.link import Link
+from agentscaler_gate.peers.members import Members, Peer, State
+from agentscaler_gate.peers.protocol import PEERS, Call
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_gate.transport.address import Address
+
+RESOLVE_SECONDS: Final = 2.0
+_HEALTH_CHECK_SECONDS: Final = 1.0
+"""One ready peer is checked in this time, so the cost for a gate does not grow with the group."""
+INTRODUCTION_SECONDS, LITERAL_INTRODUCTION_SECONDS = 40.0, 5.0
+"""The longest introduction, with and without names in the list. DNS servers cache answers for up to 30 s."""
+_POLL_SECONDS: Final = 0.05
+_MAX_HELLOS: Final = 16
+"""Hellos in progress. A starting gate in a large group would otherwise be too busy to read the replies in time."""
+_MAX_POD_LOOKUPS: Final = 2
+_POD_LOOKUP_PAUSE_SECONDS: Final = 0.1
+
+Resolver = Callable[[str], Awaitable[set[str]]]
+
+log = logging.getLogger(__name__)
+
+
+async def resolve(name: str) -> set[str]:
+    """Return the IP addresses of a name, or none if it does not resolve. A pod with two addresses counts once."""
+    try:
+        found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
+    except (OSError, UnicodeError):
+        return set()
+    ipv4 = [each for each in found if each[0] == socket.AF_INET]
+    return {str(each[4][0]) for each in ipv4 or found}
+
+
+class Discovery:
+    """Keeps `members` current.
+
+    Args:
+        listed: The value of `--peers`.
+        port: The port on which this gate accepts runs.
+        members: The peers.
+        link: Sends the hellos.
+        tasks: Owns the background work.
+        resolver: Returns the IP addresses of a name.
+    """
+
+    def __init__(
+        self,
+        listed: Sequence[Address],
+        port: int,
+        members: Members,
+        link: Link,
+        tasks: Tasks,
+        *,
+        resolver: Resolver = resolve,
+    ) -> None:
+        self._literal = {Address(ip, each.port) for each in listed if (ip := _ip(each.host))}
+        self._named: dict[Address, set[str]] = {each: set() for each in listed if not _ip(each.host)}
+        self._failing: set[Address] = set()
+        self._subject = f"{members.own_id} {port}"
+        self._members = members
+        self._link = link
+        self._tasks = tasks
+        self._resolver = resolver
+        self._wake = asyncio.Event()
+        self._checking: set[Peer] = set()
+        self._looking_up: set[str] = set()
+
+    @property
+    def failing(self) -> bool:
+        """Whether a name did not resolve at the last attempt."""
+        return bool(self._failing)
+
+    @property
+    def introduced(self) -> bool:
+        """Whether this gate and the running peers know each other, or time is up. It never becomes false again.
+
+        A pod that took sessions earlier could not be found by the other gates.
+        """
+        return self._members.complete
+
+    def start(self) -> None:
+        """Start the background work."""
+        for address in self._literal:
+            self._members.add(address, time.monotonic())
+        self._tasks.start(self._keep_resolving())
+        self._tasks.start(self._keep_checking())
+        self._tasks.start(self._introduce())
+
+    def wake(self) -> None:
+        """Look again at which hellos are due."""
+        self._wake.set()
+
+    def greeted(self, subject: str, remote: str) -> bool:
+        """Handle a hello from an IP address, and return whether its sender is a known peer."""
+        gate, _, port = subject.partition(" ")
+        known = self._members.with_id(gate)
+        if gate == self._members.own_id or (known is not None and known.state is State.READY):
+            return known is not None
+        sender = Address(remote, int(port) if port.isdecimal() and len(port) <= 5 else 0)
+        if (peer := known or self._members.at(sender)) is not None:
+            peer.check_soon()
+        else:
+            # The sender is new, or a proxy or a second interface hides its listed address.
+            for each in self._members:
+                if each.state is State.UNREACHABLE:
+                    each.check_soon()
+            if self._named and remote not in self._looking_up and len(self._looking_up) < _MAX_POD_LOOKUPS:
+                self._looking_up.add(remote)
+                self._tasks.start(self._look_up_pod(sender))
+        self.wake()
+        return known is not None
+
+    async def _introduce(self) -> None:
+        try:
+            async with asyncio.timeout(INTRODUCTION_SECONDS if self._named else LITERAL_INTRODUCTION_SECONDS):
+                while not await self._has_met_all():  # noqa: ASYNC110 (the result depends on other processes)
+                    await asyncio.sleep(_POLL_SECONDS)
+        except TimeoutError:
+            log.warning(
+                "The gate has not met all of its peers in time, and starts without them. Check that --peers resolves "
+                "to every gate of the service, and that the gates can reach each other."
+            )
+        self._members.complete = True
+
+    async def _has_met_all(self) -> bool:
+        if any(each.state is State.PENDING for each in self._members):
+            return False
+        ready = self._members.ready()
+        if not self._named or not ready:
+            return not self._named or self._members.has_own_address
+        # DNS can hide pods that start together from each other. Both ask after their peers have met them, so the
+        # later one learns of the other.
+        reply = await self._link.call(random.choice(ready), Call.LOCATE, PEERS)  # noqa: S311 (it only spreads load)
+        if reply is None:
+            return False
+        named = set()
+        for text in reply.peers:
+            with suppress(ValueError):
+                named.add(Address.parse(text))
+        for address in named:
+            if _ip(address.host) and self._members.at(address) is None:
+                self._members.add(address, time.monotonic())
+        for each in self._members:
+            if not each.id and each.address not in named:  # DNS still lists a pod that has terminated
+                each.doubt_until = -math.inf
+        self.wake()
+        return all(each.state is not State.PENDING for each in self._members)
+
+    async def _look_up_pod(self, sender: Address) -> None:
+        """Ask DNS whether an address belongs to a headless Service.
+
+        CoreDNS serves each endpoint as `10-1-2-3.SERVICE`. Unlike the Service's own name, a new pod's is in no cache.
+        """
+        label = sender.host.replace(".", "-").replace(":", "-")
+        try:
+            for name in self._named:
+                if name.port == sender.port and sender.host in await self._resolver(f"{label}.{name.host}"):
+                    self._members.add(sender, time.monotonic())
+                    self.wake()
+            await asyncio.sleep(_POD_LOOKUP_PAUSE_SECONDS)
+        finally:
+            self._looking_up.discard(sender.host)
+
+    async def _keep_resolving(self) -> None:
+        while True:
+            await asyncio.gather(*map(self._resolve, self._named))
+            found = {Address(ip, name.port) for name, ips in self._named.items() for ip in ips}
+            self._members.replace(self._literal | found, time.monotonic())
+            self.wake()
+            if not self._named:
+                return
+            await asyncio.sleep(RESOLVE_SECONDS)
+
+    async def _resolve(self, name: Address) -> None:
+        if found := await self._resolver(name.host):
+            self._named[name] = found
+            self._failing.discard(name)
+        elif name not in self._failing:
+            self._failing.add(name)
+            log.warning("The name %s in --peers does not resolve. The gate keeps its peers and retries.", name.host)
+
+    async def _keep_checking(self) -> None:
+        health_check_at = 0.0
+        while True:
+            self._wake.clear()
+            now = time.monotonic()
+            if now >= health_check_at:
+                health_check_at = now + _HEALTH_CHECK_SECONDS
+                if ready := self._members.ready():
+                    min(ready, key=lambda each: each.checked_at).check_soon()
+            next_at = health_check_at
+            for peer in sorted(self._members, key=lambda each: each.check_at):
+                if peer in self._checking or len(self._checking) >= _MAX_HELLOS:  # the end of a hello wakes this loop
+                    continue
+                if peer.check_at <= now:
+                    self._checking.add(peer)
+                    peer.checked_at, peer.check_at = now, math.inf
+                    self._tasks.start(self._check(peer))
+                next_at = min(next_at, peer.check_at)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(next_at - now):
+                    await self._wake.wait()
+
+    async def _check(self, peer: Peer) -> None:
+        try:
+            await self._link.call(peer, Call.HELLO, self._subject)
+        finally:
+            self._checking.discard(peer)
+            self.wake()
+
+
+def _ip(host: str) -> str:
+    """Return the canonical form of an IP address, or an empty string for a name."""
+    try:
+        return str(ipaddress.ip_address(host))
+    except ValueError:
+        return ""

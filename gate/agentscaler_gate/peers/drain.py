@@ -1,0 +1,85 @@
+"""What a draining gate waits for because it has peers. No I/O.
+
+Invariant: the gate stays until every run that it forwarded has ended. Sessions cannot be moved, so it also stays for
+those that are in use, but only for a bounded time: a session can last for days.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Final
+
+from agentscaler_gate.peers.sessions import Sessions
+from agentscaler_gate.work.tracker import QUIET_SECONDS
+
+SESSION_DRAIN_SECONDS: Final = 20.0
+"""Leaves time for the last runs and the agent's own shutdown within the default grace period of 30 s."""
+
+
+class Obligations:
+    """Appears in `Work` as one open request that lasts as long as the gate.
+
+    Args:
+        sessions: The sessions of this pod.
+        session_seconds: How long a drain waits for sessions at most.
+        draining_since: Returns when the current drain began, or None.
+        clock: A monotonic clock, in seconds.
+
+    Attributes:
+        forwarded_runs: Number of runs that pass through this gate to a peer.
+    """
+
+    def __init__(
+        self,
+        sessions: Sessions,
+        session_seconds: float,
+        draining_since: Callable[[], float | None],
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._sessions = sessions
+        self._session_seconds = session_seconds
+        self._draining_since = draining_since
+        self._clock = clock
+        self._earlier_runs = 0
+        self.forwarded_runs = 0
+
+    @property
+    def refuses_sessions(self) -> bool:
+        """Whether new runs of sessions are rejected. Peers keep sending them, so the drain might never end otherwise.
+
+        They are served for as long as a run from before the time limit keeps the pod alive anyway.
+        """
+        return self._time_is_up() and not self._earlier_runs
+
+    @contextmanager
+    def local_run(self) -> Iterator[None]:
+        """Track a run that waits or executes in this pod."""
+        earlier = not self._time_is_up()
+        self._earlier_runs += earlier
+        try:
+            yield
+        finally:
+            self._earlier_runs -= earlier
+
+    @contextmanager
+    def forwarded_run(self) -> Iterator[None]:
+        """Track a run that passes through this gate to a peer."""
+        self.forwarded_runs += 1
+        try:
+            yield
+        finally:
+            self.forwarded_runs -= 1
+
+    def pending(self) -> int:
+        """Return the number of forwarded runs, plus one while the drain waits for sessions."""
+        may_wait = self._draining_since() is not None and not self._time_is_up()
+        return self.forwarded_runs + (may_wait and self._sessions.unused_seconds() < QUIET_SECONDS)
+
+    def close(self) -> None:
+        """Do nothing, because there is no connection to close."""
+
+    def _time_is_up(self) -> bool:
+        since = self._draining_since()
+        return since is not None and self._clock() >= since + self._session_seconds

@@ -1,0 +1,167 @@
+"""The search for a better pod for a new run that could start here.
+
+That is the scout, or else a less busy peer when this pod has reached `workers.preferredConcurrent`.
+
+Invariant: the run holds a local worker during the search. If no peer takes it, it starts here without queuing.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+import time
+from collections import Counter
+from collections.abc import Callable
+from typing import Final
+
+from agentscaler_gate.peers.members import Members, Peer, State
+from agentscaler_gate.peers.offers import MAX_PAUSE_SECONDS, PEERS_PER_ROUND, Grant, Offers
+from agentscaler_gate.peers.protocol import Offer
+from agentscaler_gate.peers.scout import Scout
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_runtime import Runtime
+
+SEARCH_SECONDS: Final = 0.1
+"""The longest delay of a run, for all of its offers together."""
+DECLINED_SECONDS: Final = 1.0
+"""How long a peer gets no early offer after it has declined one or has reported enough runs."""
+
+
+class EarlyOffers:
+    """Offers runs that could start in this pod to the scout, and to peers with fewer runs than the preferred number."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        members: Members,
+        offers: Offers,
+        tasks: Tasks,
+        scout: Scout,
+        *,
+        search_seconds: float = SEARCH_SECONDS,
+        clock: Callable[[], float] = time.monotonic,
+    ) -> None:
+        self._runtime = runtime
+        self._members = members
+        self._offers = offers
+        self._tasks = tasks
+        self._scout = scout
+        self._search_seconds = search_seconds
+        self._clock = clock
+        self._open: Counter[Peer] = Counter()
+        """The offers that await a reply. They count as runs of the peer, so that a burst is spread."""
+        self._late: set[Peer] = set()
+        self._failed_at = -math.inf
+
+    def hold_worker(self, client: str = "") -> bool:
+        """Take a local worker if a new run should be offered first. The caller must then await `search` at once."""
+        workers, running, scout = self._runtime.settings.workers, self._runtime.running, self._scout_id()
+        if scout == self._members.own_id and running < (workers.trial_concurrent or 0):
+            return False
+        preferred = workers.preferred_concurrent
+        if self._scout_with_room(scout) is None and (running < preferred or self._best(preferred) is None):
+            return False
+        return self._runtime.reserve_worker(client)
+
+    async def search(self, client: str = "", route: str = "") -> Grant | None:
+        """Exchange the held worker for one at a peer. If the result is None, the caller still holds the local one."""
+        keeps_worker = False
+        try:
+            grant = await self._ask_peers(client, route)
+            keeps_worker = grant is None
+            return grant
+        finally:
+            if not keeps_worker:
+                self._runtime.limiter.release()
+
+    async def _ask_peers(self, client: str, route: str) -> Grant | None:
+        workers = self._runtime.settings.workers
+        preferred, until = workers.preferred_concurrent, self._clock() + self._search_seconds
+        if (scout := self._scout_with_room(self._scout_id())) is not None:
+            terms = Offer(workers.trial_concurrent, client, route=route)
+            if (grant := await self._ask(scout, terms, until, to_scout=True)) is not None:
+                return grant
+            if scout in self._late:
+                self._scout.pause(scout.id)
+            if scout in self._late or self._runtime.running <= preferred:  # that number includes the held worker
+                return None
+        for _ in range(PEERS_PER_ROUND):
+            if self._clock() >= until or (peer := self._best(preferred)) is None:
+                break
+            if (grant := await self._ask(peer, Offer(preferred, client, route=route), until)) is not None:
+                return grant
+            if peer in self._late:
+                break
+        self._failed_at = self._clock()
+        return None
+
+    async def _ask(self, peer: Peer, terms: Offer, until: float, *, to_scout: bool = False) -> Grant | None:
+        """Make one offer. A peer that has not replied by `until` is late, and its worker is returned."""
+        self._open[peer] += 1
+        # The call is never canceled, because its result shows the health of the peer.
+        offer = self._tasks.start(self._offer(peer, terms, to_scout=to_scout))
+        try:
+            await asyncio.wait([offer], timeout=until - self._clock())
+        except asyncio.CancelledError:
+            offer.add_done_callback(self._release)
+            raise
+        if offer.done():
+            return _grant_of(offer)
+        self._late.add(peer)
+        offer.add_done_callback(self._release)
+        return None
+
+    async def _offer(self, peer: Peer, terms: Offer, *, to_scout: bool) -> Grant | None:
+        try:
+            reply = await self._offers.ask(peer, fewer_than=terms.fewer_than, client=terms.client, route=terms.route)
+        finally:
+            self._open -= Counter([peer])
+            self._late.discard(peer)
+        if reply is not None and reply.ticket:
+            return Grant(peer, reply.ticket, to_scout)
+        if to_scout and reply is not None and not reply.accepting:
+            self._scout.pass_over(peer.id)
+        peer.free = False  # its status does not show every reason to decline, such as an open circuit breaker
+        return None
+
+    def _scout_id(self) -> str | None:
+        return None if self._runtime.settings.workers.trial_concurrent is None else self._scout.current()
+
+    def _scout_with_room(self, scout: str | None) -> Peer | None:
+        """Return the scout if it is a peer that may take a run."""
+        scout_runs = self._runtime.settings.workers.trial_concurrent
+        if scout is None or scout_runs is None or (peer := self._members.with_id(scout)) is None:
+            return None
+        if peer.state is not State.READY or peer in self._late or not self._offers.is_healthy(peer):
+            return None
+        has_room = peer.free and peer.runs + self._open[peer] < scout_runs
+        is_due = not self._open[peer] and self._clock() >= peer.reported_at + DECLINED_SECONDS
+        return peer if has_room or is_due else None
+
+    def _release(self, offer: asyncio.Task[Grant | None]) -> None:
+        if (grant := _grant_of(offer)) is not None:
+            self._offers.release(grant)
+
+    def _best(self, preferred: int) -> Peer | None:
+        """Return the least loaded peer that may have room."""
+        now = self._clock()
+        # The pause limits the offers to busy peers, whatever the number of peers and runs.
+        may_ask_again = now >= self._failed_at + MAX_PAUSE_SECONDS
+
+        def may_have_room(peer: Peer) -> bool:
+            if peer in self._late or not self._offers.is_healthy(peer):
+                return False
+            if peer.free and peer.runs + self._open[peer] < preferred:
+                return True
+            return may_ask_again and now >= peer.reported_at + DECLINED_SECONDS and self._open[peer] < preferred
+
+        def load(peer: Peer) -> tuple[float, float]:
+            # Among the peers that had no room, the one with the oldest report is the most likely to have some now.
+            has_room = peer.free and peer.runs < preferred
+            return (peer.runs if has_room else preferred) + self._open[peer], peer.reported_at
+
+        return min(filter(may_have_room, self._members.ready()), key=load, default=None)
+
+
+def _grant_of(offer: asyncio.Task[Grant | None]) -> Grant | None:
+    return None if offer.cancelled() or offer.exception() is not None else offer.result()

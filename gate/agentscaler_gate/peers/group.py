@@ -1,0 +1,212 @@
+"""The parts of the shared queue, combined for the inbound proxy."""
+
+from __future__ import annotations
+
+import asyncio
+import secrets
+import time
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Final, Self
+
+from agentscaler_gate.peers.affinity import Affinity
+from agentscaler_gate.peers.discovery import Discovery
+from agentscaler_gate.peers.drain import Obligations
+from agentscaler_gate.peers.early_offers import EarlyOffers
+from agentscaler_gate.peers.endpoint import Endpoint
+from agentscaler_gate.peers.health import Health, is_success
+from agentscaler_gate.peers.link import Link
+from agentscaler_gate.peers.locator import Locator, OwnerSilentError
+from agentscaler_gate.peers.members import Members, Peer, State
+from agentscaler_gate.peers.metrics import PeerMetrics
+from agentscaler_gate.peers.offers import Offers
+from agentscaler_gate.peers.pace import Pace
+from agentscaler_gate.peers.protocol import LEAVING, Call, Forwarded, Reply, digest
+from agentscaler_gate.peers.readiness import Readiness
+from agentscaler_gate.peers.reservations import Reservations
+from agentscaler_gate.peers.scout import Scout
+from agentscaler_gate.peers.sessions import Session, Sessions, handle_key
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_gate.protocols import handles
+from agentscaler_gate.transport.address import Address
+from agentscaler_gate.transport.agent import Agent
+from agentscaler_gate.transport.http import REFUSAL_STATUSES
+from agentscaler_gate.work.tracker import Work
+from agentscaler_runtime import Runtime
+from agentscaler_runtime.json_rpc import Message
+from agentscaler_runtime.run_queue import Admission
+
+_POLL_SECONDS: Final = 0.1
+_LEAVE_SECONDS: Final = 0.5
+_JOB_SEARCH_SECONDS: Final = 0.25
+
+
+class Group:
+    """This gate as a member of a group. Use it as an async context manager.
+
+    Args:
+        listed: The value of `--peers`.
+        port: The port on which this gate accepts runs.
+        runtime: Holds the workers and the queue.
+        agent: The agent of this pod.
+        sessions: The sessions of this pod.
+        work: The work of this pod's agent.
+        session_drain_seconds: How long a drain waits for sessions at most.
+    """
+
+    def __init__(
+        self,
+        listed: Sequence[Address],
+        port: int,
+        runtime: Runtime,
+        agent: Agent,
+        sessions: Sessions,
+        *,
+        work: Work,
+        session_drain_seconds: float,
+    ) -> None:
+        key = secrets.token_hex(32)
+        self._runtime = runtime
+        self._agent = agent
+        self._left = False
+        self.affinity = Affinity(sessions)
+        self._members = members = Members(digest(key))
+        self._tasks = tasks = Tasks()
+        self._reservations = Reservations(runtime)
+        self._health = Health()
+        self.pace = Pace()
+        self.readiness = Readiness()
+        self.link = link = Link(key, members)
+        self.discovery = discovery = Discovery(listed, port, members, link, tasks)
+        self.endpoint = Endpoint(
+            members,
+            discovery,
+            self._reservations,
+            sessions,
+            status=self._status,
+            takes_runs=self._takes_runs,
+            keeps_pace=self.pace.admits,
+            confirm_agent=agent.confirm,
+        )
+        self.locator = Locator(sessions, members, link, tasks, self._accepting)
+        self.obligations = Obligations(sessions, session_drain_seconds, lambda: runtime.draining_since)
+        self.metrics = PeerMetrics(runtime.metrics.registry, members, lambda: discovery.failing)
+        self.metrics.forwarded_runs.set_function(lambda: self.obligations.forwarded_runs)
+        self.offers = Offers(
+            runtime.limiter,
+            members,
+            link,
+            tasks,
+            self.metrics,
+            preferred=lambda: runtime.settings.workers.preferred_concurrent,
+            longest_run=work.longest_run_seconds,
+            usual=self.pace.usual,
+        )
+        self._scout = Scout(members, lambda: runtime.settings.measurement.horizon_seconds, self._accepting)
+        self.early_offers = EarlyOffers(runtime, members, self.offers, tasks, self._scout)
+        link.on_change = self._changed
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._agent.confirm()
+        if not self._agent.listens:  # otherwise only the gate may be restarting, and the sessions continue
+            await self.leave()
+        await self._tasks.stop()
+        await self.link.close()
+
+    def start(self) -> None:
+        """Contact the peers. The gate must be listening, because they call back."""
+        self.discovery.start()
+        self.offers.start()
+
+    @property
+    def has_left(self) -> bool:
+        """Whether the gate has announced that its agent stops, and its drain has not been canceled since."""
+        self._left &= not self._runtime.ready
+        return self._left
+
+    async def leave(self) -> None:
+        """Tell the peers that the agent stops, so that they do not wait for its sessions to come back."""
+        if self.has_left:
+            return
+        self._left = True
+        if calls := [self._tasks.start(self.link.call(each, Call.RELEASE, LEAVING)) for each in self._members.ready()]:
+            await asyncio.wait(calls, timeout=_LEAVE_SECONDS)
+
+    @property
+    def is_free(self) -> bool:
+        """Whether a new run would find a worker and a healthy agent in this pod."""
+        limiter = self._runtime.limiter
+        has_worker = not limiter.waiting and limiter.running < limiter.limit
+        return has_worker and self._takes_runs()
+
+    def ran(self, status: int) -> None:
+        """Record the outcome of a run in this pod."""
+        if (succeeded := is_success(status)) is not None:
+            self._health.record(succeeded=succeeded, now=time.monotonic())
+        self._note_refusal(self._members.own_id, status)
+
+    def ran_at(self, peer: Peer, status: int) -> None:
+        """Record the outcome of a run that a peer has taken."""
+        self.offers.ended(peer, is_success(status))
+        self._note_refusal(peer.id, status)
+
+    async def owner_of_job(self, target: str) -> Peer | None:
+        """Return the peer whose agent has issued an ID in a URL. Until the gate has seen a job, it looks briefly."""
+        count, seconds = (None, None) if self.affinity.has_seen_jobs else (1, _JOB_SEARCH_SECONDS)
+        with suppress(OwnerSilentError, TimeoutError):
+            async with asyncio.timeout(seconds):
+                for each in handles.ids_in(target)[:count]:
+                    if (peer := await self.locator.locate(handle_key(each))) is not None:
+                        return peer
+        return None
+
+    async def destination(self, session: Session | None, messages: Sequence[Message]) -> Peer | None:
+        """Return the peer that gets a client's request without waiting in this gate's queue, if there is one.
+
+        Raises:
+            OwnerSilentError: The pod of the session does not respond.
+        """
+        if session is not None:
+            return await self.locator.locate(session)
+        # A session stays where it is created, and `initialize` is never queued, so it could not be offered later.
+        if len(messages) == 1 and messages[0].method == "initialize" and not self.is_free:
+            return await self.locator.better_pod()
+        return None
+
+    def receive_run(self, forwarded: Forwarded) -> Admission:
+        """Return the admission of a run from a peer. The caller must pass it to `Runtime.run` without delay."""
+        self.metrics.runs.labels("received").inc()
+        return Admission(forwarded.waited_seconds, reserved=self._reservations.claim(forwarded.ticket))
+
+    async def wait_drained(self) -> None:
+        """Wait until a drain has ended the runs of this pod, its forwarded runs and the use of its sessions."""
+        while True:
+            await self._runtime.wait_drained()
+            if not self.obligations.pending():
+                return
+            await asyncio.sleep(_POLL_SECONDS)
+
+    def _note_refusal(self, gate: str, status: int | None) -> None:
+        # An agent that refuses at once never fills the scout, so it would attract and fail every new run.
+        if status in REFUSAL_STATUSES and self._runtime.settings.workers.trial_concurrent is not None:
+            self._scout.pause(gate)
+
+    def _takes_runs(self) -> bool:
+        return self._accepting() and self._health.takes_runs(time.monotonic())
+
+    def _accepting(self) -> bool:
+        return self._runtime.ready and self._agent.listens and self.readiness.ready and self.discovery.introduced
+
+    def _status(self) -> Reply:
+        runs = self._runtime.running + self._runtime.limiter.waiting
+        return Reply(
+            self._members.own_id, accepting=self._accepting(), free=self.is_free, runs=runs, leaving=self.has_left
+        )
+
+    def _changed(self, peer: Peer) -> None:
+        self.discovery.wake()
+        if peer.state is State.READY:
+            self.offers.prefer(peer)

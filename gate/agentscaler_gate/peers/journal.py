@@ -1,0 +1,79 @@
+"""A record of this pod's sessions that survives a restart of the gate's container.
+
+It is a file in `/dev/shm`, which belongs to the pod and is writable even with a read-only root file system. It holds
+only the hashes by which gates name sessions.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import re
+import socket
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, TextIO
+
+from agentscaler_gate.peers.protocol import digest
+
+DIRECTORY: Final = Path("/dev/shm")  # noqa: S108 (the file's owner is checked)
+MAX_LINES, KEPT_LINES = 60_000, 50_000
+"""The size at which the file is rewritten, and its largest size afterwards. A gate keeps up to 45,000 keys."""
+_LINE: Final = re.compile(r"[a-z]+:[0-9a-f]{32}")
+
+log = logging.getLogger(__name__)
+
+
+class Journal:
+    """An append-only file of session keys. If it cannot be written, the gate continues without it.
+
+    Args:
+        identity: Tells this gate from others on the same host, and stays the same across its restarts.
+        directory: Where the file is.
+    """
+
+    def __init__(self, identity: str, directory: Path = DIRECTORY) -> None:
+        self._path = directory / f"agentscaler-sessions-{digest(socket.gethostname() + identity)}"
+        self._lines = 0
+        self._disabled = False
+
+    def read(self) -> list[str]:
+        """Return the keys that earlier processes have recorded, the oldest first."""
+        try:
+            with self._open("r") as file:
+                lines = file.read(64 * MAX_LINES).splitlines()
+        except OSError:
+            return []
+        self._lines = len(lines)
+        return [each for each in lines if _LINE.fullmatch(each)]
+
+    def add(self, key: str, all_keys: Callable[[], Sequence[str]]) -> None:
+        """Record a key. A file that has grown too long is replaced by `all_keys`, which has the newest last."""
+        if self._disabled:
+            return
+        try:
+            with self._open("a") as file:
+                keys = [key]
+                if self._lines >= MAX_LINES:
+                    file.truncate(0)
+                    self._lines, keys = 0, [*all_keys()[-KEPT_LINES:], key]
+                file.write("".join(f"{each}\n" for each in keys))
+            self._lines += len(keys)
+        except OSError as error:
+            self._disabled = True
+            log.warning("The gate cannot record its sessions, so a restart of its container would lose them: %s", error)
+
+    def delete(self) -> None:
+        """Delete the file, because the sessions have ended."""
+        self._disabled = True
+        with suppress(OSError):
+            self._path.unlink()
+
+    def _open(self, mode: str) -> TextIO:
+        flags = os.O_RDONLY if mode == "r" else os.O_WRONLY | os.O_APPEND | os.O_CREAT
+        descriptor = os.open(self._path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
+        if os.fstat(descriptor).st_uid != os.geteuid():
+            os.close(descriptor)
+            raise PermissionError(f"{self._path} belongs to another user.")
+        return os.fdopen(descriptor, "r" if mode == "r" else "a", encoding="ascii", errors="replace")

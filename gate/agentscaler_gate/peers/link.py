@@ -1,0 +1,130 @@
+"""The HTTP client for calls and forwarded requests.
+
+Invariant: `NotSentError` is raised only if no connection was opened. After any other error the peer may have started
+the request, so it must not be sent again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Callable
+from typing import Final
+
+from aiohttp import (
+    ClientConnectorError,
+    ClientError,
+    ClientResponse,
+    ClientResponseError,
+    ConnectionTimeoutError,
+    web,
+)
+
+from agentscaler_gate.peers import protocol
+from agentscaler_gate.peers.members import Failure, Members, Peer, State
+from agentscaler_gate.peers.protocol import Call, Forwarded, Reply
+from agentscaler_gate.transport.agent import pass_interim_responses, upstream_headers, upstream_url
+from agentscaler_gate.transport.http import session
+from agentscaler_gate.transport.request_body import RequestBody
+
+CALL_SECONDS: Final = 2.0
+"""Timeout of a call, and of opening a connection."""
+_KEPT_SECONDS: Final = 1.0
+"""Maximum idle time of a reused connection. A run must not be sent on a connection that is being closed."""
+_OVERLOADED: Final = (502, 503, 504)
+"""From a gate that is short of memory, or from a service mesh that cannot reach the peer."""
+_MESSAGES: Final = {
+    State.READY: "Sharing the queue with the gate at %s.",
+    State.UNREACHABLE: "The gate at %s is unreachable, so it gets no runs. If its pod is running, check that "
+    "NetworkPolicies allow traffic between the pods on this port.",
+    State.INCOMPATIBLE: "The server at %s is not a gate that shares its queue, so it gets no runs. It may be an older "
+    "version, or run without --peers.",
+}
+
+log = logging.getLogger(__name__)
+
+
+class NotSentError(Exception):
+    """No connection to the peer could be opened. The request and its body are untouched."""
+
+
+class RefusedError(Exception):
+    """The peer does not know this gate, usually because it has just restarted. It did not start the request."""
+
+
+class Link:
+    """Sends requests to peers, and records in `members` what each result shows about the peer.
+
+    Attributes:
+        on_change: Called when the state of a peer changes.
+    """
+
+    def __init__(self, key: str, members: Members) -> None:
+        self._key = key
+        self._members = members
+        self._session = session(kept_seconds=_KEPT_SECONDS, connect_seconds=CALL_SECONDS)
+        self.on_change: Callable[[Peer], None] = lambda _: None
+
+    async def close(self) -> None:
+        """Close all connections."""
+        await self._session.close()
+
+    async def call(self, peer: Peer, call: Call, subject: str = "", usual: str = "") -> Reply | None:
+        """Make a call. Return None if it fails, or if the peer does not know this gate."""
+        headers = {protocol.SUBJECT: subject} | ({} if call is Call.HELLO else {protocol.KEY: self._key})
+        headers |= {protocol.USUAL: usual} if usual else {}
+        url = f"http://{peer.address}{call}"
+        result: Reply | Failure
+        try:
+            async with (
+                asyncio.timeout(CALL_SECONDS),
+                self._session.request(protocol.METHOD, url, headers=headers, allow_redirects=False) as response,
+            ):
+                short = (response.content_length or 0) in range(1, protocol.MAX_REPLY_BYTES)
+                failure = Failure.SILENT if response.status in _OVERLOADED else Failure.FOREIGN
+                result = (Reply.decode(await response.read()) if short else None) or failure
+        except (ClientError, OSError) as error:
+            result = _failure(error)
+        self._record(peer, result)
+        return result if isinstance(result, Reply) and peer.state is State.READY else None
+
+    async def forward(
+        self, peer: Peer, forwarded: Forwarded, request: web.BaseRequest, body: RequestBody, *, upgrade: str = ""
+    ) -> ClientResponse:
+        """Forward a client's request to a peer, and wait for the response headers.
+
+        Raises:
+            NotSentError: The peer is unreachable.
+            RefusedError: The peer does not know this gate.
+            aiohttp.ClientError: The peer closed the connection.
+        """
+        headers = upstream_headers(request, upgrade=upgrade)
+        headers.update(forwarded.headers(self._key))
+        url = upstream_url(f"http://{peer.address}", request)
+        pass_interim_responses(request)
+        data = body.payload()
+        try:
+            opened = await self._session.request(request.method, url, headers=headers, data=data, allow_redirects=False)
+        except (ClientConnectorError, ConnectionTimeoutError) as error:
+            self._record(peer, _failure(error))
+            raise NotSentError from error
+        if opened.status == 403 and protocol.REFUSED in opened.headers:
+            async with opened:
+                self._record(peer, Reply(opened.headers[protocol.REFUSED], knows_sender=False))
+                raise RefusedError
+        return opened
+
+    def _record(self, peer: Peer, result: Reply | Failure) -> None:
+        before = peer.state
+        self._members.record(peer, result, time.monotonic())
+        if peer.state is not before:
+            if self._members.at(peer.address) is peer and peer.state in _MESSAGES:
+                log.info(_MESSAGES[peer.state], peer.address)
+            self.on_change(peer)
+
+
+def _failure(error: Exception) -> Failure:
+    if isinstance(error, ClientConnectorError) and isinstance(error.os_error, ConnectionRefusedError):
+        return Failure.GONE
+    return Failure.FOREIGN if isinstance(error, ClientResponseError) else Failure.SILENT

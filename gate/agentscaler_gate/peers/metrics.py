@@ -1,0 +1,42 @@
+"""The metrics of the shared queue. They exist only if the gate has `--peers`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from prometheus_client import CollectorRegistry, Counter, Gauge
+
+from agentscaler_gate.peers.members import Members, State
+
+
+class PeerMetrics:
+    """All series exist from the start."""
+
+    def __init__(self, registry: CollectorRegistry, members: Members, discovery_failing: Callable[[], bool]) -> None:
+        peers = Gauge("agent_peers", "Number of other gates in --peers, by state.", ["state"], registry=registry)
+        for state in State:
+            peers.labels(state.value).set_function(partial(_count, members, state))
+        Gauge(
+            "agent_peer_discovery_failing", "1 if a name in --peers does not resolve, otherwise 0.", registry=registry
+        ).set_function(discovery_failing)
+        self.offers = Counter(
+            "agent_peer_offers", "Requests for a free worker sent to peers, by outcome.", ["outcome"], registry=registry
+        )
+        self.runs = Counter(
+            "agent_peer_runs", "Runs forwarded between gates, by direction.", ["direction"], registry=registry
+        )
+        self.ejections = Counter(
+            "agent_peer_ejections", "Times that a peer got no more offers because its runs failed.", registry=registry
+        )
+        self.forwarded_runs = Gauge(
+            "agent_peer_forwarded_runs", "Number of runs that pass through this gate to a peer.", registry=registry
+        )
+        for outcome in ("accepted", "declined", "failed"):
+            self.offers.labels(outcome)
+        for direction in ("sent", "received"):
+            self.runs.labels(direction)
+
+
+def _count(members: Members, state: State) -> int:
+    return sum(each.state is state for each in members)

@@ -1,0 +1,202 @@
+"""The search for free workers at peers while runs are waiting.
+
+Invariant: a run keeps its place in the local queue until a peer has reserved a worker, so a slow peer delays no run. An
+offer names at most a client and no run, so the rate of declined offers does not depend on the queue's length.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import math
+import random
+import time
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final
+
+from agentscaler_gate.peers.health import is_success
+from agentscaler_gate.peers.link import Link
+from agentscaler_gate.peers.members import Members, Peer, State
+from agentscaler_gate.peers.metrics import PeerMetrics
+from agentscaler_gate.peers.protocol import Call, Offer, Reply
+from agentscaler_gate.peers.tasks import Tasks
+from agentscaler_runtime.limiter import WorkerLimiter
+
+PEERS_PER_ROUND: Final = 3
+_CLIENTS_PER_PEER: Final = 3
+"""The most offers to one peer in a round. A peer with a free worker can also decline all clients, as in an outage."""
+_REPLY_SECONDS: Final = 0.05
+"""How long an offer may take before the next peer is asked. A later acceptance is still used."""
+_MIN_PAUSE_SECONDS: Final = 0.02
+MAX_PAUSE_SECONDS: Final = 0.2
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Grant:
+    """A worker that a peer has reserved. With `to_scout`, the run moves because the peer is the scout."""
+
+    peer: Peer
+    ticket: str
+    to_scout: bool = False
+
+
+def pause_seconds(declined_seconds: float) -> float:
+    """Return the pause after a round of declined offers. It grows, because offers cannot help if all pods are full."""
+    return min(MAX_PAUSE_SECONDS, max(_MIN_PAUSE_SECONDS, declined_seconds / 10))
+
+
+class Offers:
+    """Hands queued runs over to peers. It does nothing while the queue is empty.
+
+    `preferred` returns `workers.preferredConcurrent`, and `longest_run` the seconds that a run has recently taken.
+    `usual` is `Pace.usual`.
+    """
+
+    def __init__(
+        self,
+        limiter: WorkerLimiter,
+        members: Members,
+        link: Link,
+        tasks: Tasks,
+        metrics: PeerMetrics,
+        *,
+        preferred: Callable[[], float] = lambda: math.inf,
+        longest_run: Callable[[], float] = lambda: math.inf,
+        usual: Callable[[str], str] = lambda _: "",
+    ) -> None:
+        self._usual = usual
+        self._longest_run = longest_run
+        self._preferred = preferred
+        self._limiter = limiter
+        self._members = members
+        self._link = link
+        self._tasks = tasks
+        self._metrics = metrics
+        self._queued = asyncio.Event()
+        self._turns: deque[Peer] = deque()
+        self._promising: list[Peer] = []
+        """The peers that are likely to have free workers, with the latest addition first."""
+        self._asked: set[Peer] = set()
+
+    def start(self) -> None:
+        """Start the background work."""
+        self._limiter.on_movable = self._queued.set
+        self._tasks.start(self._keep_offering())
+
+    def prefer(self, peer: Peer) -> None:
+        """Ask a peer first, because it is likely to have free workers."""
+        self._promising = [peer, *(each for each in self._promising if each is not peer and each.state is State.READY)]
+
+    def is_healthy(self, peer: Peer) -> bool:
+        """Return whether a peer may get offers."""
+        return peer.health.takes_runs(time.monotonic(), self._longest_run() if peer.health.unanswered else math.inf)
+
+    def sent(self, peer: Peer) -> Callable[[int | None], None]:
+        """Note that a run is on its way to a peer. Call the result at its headers, or with None if its client left."""
+        health, sent_at = peer.health, time.monotonic()
+        health.unanswered.append(sent_at)
+
+        def answered(status: int | None) -> None:
+            health.unanswered.remove(sent_at)
+            now = time.monotonic()
+            if status is not None and is_success(status):
+                health.responded(now)
+            elif status is None and now - sent_at > self._longest_run():  # an impatient client says nothing
+                self.ended(peer, succeeded=False)
+
+        return answered
+
+    def ended(self, peer: Peer, succeeded: bool | None) -> None:
+        """Record the outcome of a run at a peer. None says nothing about the peer."""
+        if succeeded is not None and peer.health.record(succeeded=succeeded, now=time.monotonic()):
+            self._metrics.ejections.inc()
+            log.warning("Runs fail in the pod at %s, so it gets no offers for a while.", peer.address)
+
+    async def ask(
+        self, peer: Peer, *, fewer_than: int | None = None, client: str = "", route: str = ""
+    ) -> Reply | None:
+        """Send one offer. With `fewer_than`, the peer accepts only if it has fewer runs."""
+        offer = Offer(fewer_than, client, self._limiter.queue.has_batch(client))
+        reply = await self._link.call(peer, Call.OFFER, offer.encode(), self._usual(route))
+        self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
+        return reply
+
+    def release(self, grant: Grant) -> None:
+        """Return a worker that no run will use. The peer ignores this if the run has reached it."""
+        if grant.peer.state is State.READY:
+            self._tasks.start(self._link.call(grant.peer, Call.RELEASE, grant.ticket))
+
+    async def _keep_offering(self) -> None:
+        while True:
+            await self._queued.wait()
+            accepted_at = time.monotonic()
+            while self._limiter.has_movable:
+                if await self._round():
+                    accepted_at = time.monotonic()
+                else:
+                    await asyncio.sleep(pause_seconds(time.monotonic() - accepted_at))
+            self._queued.clear()
+
+    async def _round(self) -> bool:
+        """Ask a few peers, one after the other. Return whether one of them took a run."""
+        tried: set[Peer] = set()
+        while len(tried) < PEERS_PER_ROUND and self._limiter.has_movable and (peer := self._next(tried)):
+            tried.add(peer)
+            self._asked.add(peer)
+            if peer in self._promising:
+                self._promising.remove(peer)
+            done, _ = await asyncio.wait([self._tasks.start(self._offer(peer))], timeout=_REPLY_SECONDS)
+            if any(each.exception() is None and each.result() for each in done):
+                return True
+        return False
+
+    def _next(self, tried: set[Peer]) -> Peer | None:
+        """Return the least loaded of the promising peers, or else the next of all peers."""
+
+        def usable(peer: Peer) -> bool:
+            return peer.state is State.READY and peer not in self._asked and peer not in tried and self.is_healthy(peer)
+
+        best = min(filter(usable, self._promising), key=lambda each: each.runs, default=None)
+        if best is not None and (tried or best.runs < self._preferred()):
+            return best
+        # Before a peer is filled beyond the preferred number, one other peer can show that it has fewer runs.
+        return self._next_turn(lambda each: usable(each) and each not in self._promising) or best
+
+    def _next_turn(self, usable: Callable[[Peer], bool]) -> Peer | None:
+        """Go through the peers in random order, so that a single free one is found within one pass."""
+        for _ in range(2):
+            while self._turns:
+                if usable(peer := self._turns.popleft()):
+                    return peer
+            ready = self._members.ready()
+            self._turns.extend(random.sample(ready, len(ready)))
+        return None
+
+    async def _offer(self, peer: Peer) -> bool:
+        try:
+            reply, client = await self._ask_for_a_client(peer)
+        finally:
+            self._asked.discard(peer)
+        if reply is None or not reply.ticket:
+            return False
+        grant = Grant(peer, reply.ticket)
+        if not self._limiter.hand_over(grant, client):  # a local worker was faster, or the client left
+            self.release(grant)
+        elif reply.free:
+            self.prefer(peer)
+        return True
+
+    async def _ask_for_a_client(self, peer: Peer) -> tuple[Reply | None, str]:
+        """Ask for the next client, and for those behind it while the peer keeps a free worker from their batches."""
+        declined: list[str] = []
+        while (waiter := self._limiter.queue.next_movable(without=declined)) is not None:
+            client = waiter.admission.client
+            reply = await self.ask(peer, client=client, route=waiter.admission.route)
+            declined.append(client)
+            if not client or reply is None or reply.ticket or not reply.free or len(declined) == _CLIENTS_PER_PEER:
+                return reply, client
+        return None, ""

@@ -1,0 +1,228 @@
+"""The gate process: startup of its listeners, and shutdown."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import signal
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AsyncExitStack
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from aiohttp import web
+from yarl import URL
+
+from agentscaler_gate.addressee import for_own_service
+from agentscaler_gate.admin import Admin, Inbound
+from agentscaler_gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE, WORKERS
+from agentscaler_gate.fair_queue import FairQueue
+from agentscaler_gate.inbound import bypass
+from agentscaler_gate.inbound.nested import NestedRuns
+from agentscaler_gate.inbound.outgoing import outgoing
+from agentscaler_gate.inbound.proxy import InboundProxy
+from agentscaler_gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
+from agentscaler_gate.peers.drain import SESSION_DRAIN_SECONDS
+from agentscaler_gate.peers.journal import Journal
+from agentscaler_gate.peers.sessions import IDLE_SECONDS, Sessions
+from agentscaler_gate.provider_wait import RUN_WAIT_SECONDS, ProviderWait
+from agentscaler_gate.throttling import Throttling
+from agentscaler_gate.transport.address import Address
+from agentscaler_gate.transport.agent import Agent
+from agentscaler_gate.transport.budget import Budget
+from agentscaler_gate.transport.http import keep_header_bytes, keep_requests_out_of_logs
+from agentscaler_gate.transport.port import Port
+from agentscaler_gate.work.tracker import Work
+from agentscaler_runtime import Runs, Runtime, Settings, WorkerSettings
+from agentscaler_runtime.open_calls import is_in_pod
+
+if TYPE_CHECKING:
+    from agentscaler_gate.egress.cache.request import Scope
+    from agentscaler_gate.peers.group import Group
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Options:
+    """The configuration of a gate."""
+
+    agent: URL
+    listen: Address | None
+    """Address of the inbound proxy, or None for an agent that takes its work from elsewhere, such as a queue."""
+    admin: Address
+    settings_dir: Path | None = None
+    workers: int = WORKERS
+    """Limit on concurrent runs, unless `tuning.json` sets one."""
+    queue_size: int | None = None
+    """None for the default, which grows with the rate of runs."""
+    drain_seconds: float = DRAIN_SECONDS
+    """Minimum duration of a drain. A terminating pod still receives new connections for about this long."""
+    runs: Runs = field(default_factory=Runs)
+    egress_listen: Address | None = None
+    """Address of the egress proxy, or None to disable it."""
+    providers: Mapping[str, URL] = field(default_factory=dict)
+    """URLs by provider name. Empty for the well-known providers."""
+    never_hold: frozenset[str] = frozenset()
+    """The providers, or their embeddings, whose errors the agent handles."""
+    memory_limit_bytes: int | None = None
+    """The memory that the gate may use, or None for the limit of its container."""
+    peers: tuple[Address, ...] = ()
+    """The gates that share their queues and sessions. Empty if this gate works alone."""
+    session_headers: tuple[str, ...] = ()
+    """Session headers in addition to `Mcp-Session-Id`."""
+    session_idle_seconds: float = IDLE_SECONDS
+    session_drain_seconds: float = SESSION_DRAIN_SECONDS
+    cache: Scope | None = None
+    """The calls whose responses the egress proxy caches, or None for no cache."""
+    run_timeout_seconds: float | None = None
+    call_timeout_seconds: float | None = None
+    max_hold_seconds: float | None = None
+    """The longest hold of a provider call, or None for the default."""
+    max_run_wait_seconds: float = RUN_WAIT_SECONDS
+    """How long a run waits for a provider. With 0, an open circuit breaker rejects it at once."""
+    ignored_paths: tuple[str, ...] = ()
+    """Patterns of the paths that do not keep the service awake."""
+    caller_header: str | None = None
+    """The header that names the client of a run, or None to serve runs in order of arrival."""
+    service: str = ""
+    """The identity of the service, or empty if it is unknown."""
+    pod_ips: tuple[str, ...] = ()
+    trusted_proxies: str = ""
+
+
+async def serve(options: Options) -> None:
+    """Serve until SIGTERM or SIGINT, and then until the last run has finished.
+
+    Raises:
+        OSError: A port is in use.
+    """
+    keep_requests_out_of_logs()
+    keep_header_bytes()
+    agent = None if options.listen is None else Agent(options.agent, options.pod_ips, options.trusted_proxies)
+    runtime = Runtime(
+        settings_directory=options.settings_dir,
+        defaults=Settings(workers=WorkerSettings(max_concurrent=options.workers)),
+        queue_size=QUEUE_SIZE if options.queue_size is None else options.queue_size,
+        drain_delay_seconds=0.0 if agent is None else options.drain_seconds,
+        serve_while_draining=True,
+        runs_elsewhere=True,
+        may_start=lambda: agent is None or not agent.worth_waiting,
+        rejects_for_providers=False,
+    )
+    if options.queue_size is None:
+        runtime.limiter.largest_queue = LARGEST_QUEUE
+    runtime.metrics.registry.register(Throttling())
+    work = Work(runtime.metrics.registry, lambda: runtime.running)
+    terminating = asyncio.Event()
+    for each in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(each, terminating.set)
+    async with AsyncExitStack() as stack:
+        await stack.enter_async_context(runtime)
+        budget, admin_budget = await stack.enter_async_context(
+            enforced_budgets(
+                runtime.metrics.registry, options.memory_limit_bytes, runtime.cache if options.cache else None
+            )
+        )
+        gate = _Gate(options, stack, runtime, work, budget, ProviderWait(runtime, options.max_run_wait_seconds))
+        inbound, group = None, None
+        if agent is not None and options.listen is not None:
+            inbound, group = await gate.start_inbound(agent, options.listen)
+        if options.egress_listen is not None:
+            await gate.start_egress(options.egress_listen)
+        # The admin port opens last, because the agent's container starts as soon as it does.
+        await stack.enter_async_context(Port(Admin(runtime, work, inbound).handle, options.admin, admin_budget, ADMIN))
+        if inbound is not None:
+            log.info("Listening on %s.", options.listen)
+        await terminating.wait()
+        if agent is not None:
+            agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
+        runtime.drain()
+        await (group or runtime).wait_drained()
+        work.close_idle()  # the listeners wait for the other open responses when they close
+
+
+@dataclass(frozen=True, slots=True)
+class _Gate:
+    """What both proxies share. Optional parts are imported only if they are used, so that a pod starts sooner."""
+
+    options: Options
+    stack: AsyncExitStack
+    runtime: Runtime
+    work: Work
+    budget: Budget
+    provider_wait: ProviderWait
+
+    async def start_inbound(self, agent: Agent, address: Address) -> tuple[Inbound, Group | None]:
+        options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
+        await stack.enter_async_context(agent)
+        runtime.metrics.open_calls.is_up = lambda: agent.listens
+        await stack.enter_async_context(bypass.watched(options.agent, registry))
+        identity = ascii((address, options.agent, options.peers, options.settings_dir))
+        journal = Journal(identity) if options.peers else None
+        sessions = Sessions(registry, options.session_headers, options.session_idle_seconds, journal=journal)
+        if options.caller_header is not None:
+            FairQueue().install(runtime.limiter, registry)
+        egress_port = None if options.egress_listen is None else options.egress_listen.port
+        nested = NestedRuns(runtime, lambda: asyncio.to_thread(outgoing, options.agent.port, egress_port))
+        stack.callback(asyncio.create_task(nested.watch()).cancel)
+        proxy = InboundProxy(
+            runtime,
+            agent,
+            options.runs,
+            self.work,
+            sessions,
+            nested=nested,
+            on_success=self.provider_wait.succeeded,
+            timeout_seconds=options.run_timeout_seconds,
+            ignored_paths=options.ignored_paths,
+            caller_header=options.caller_header,
+        )
+        handle: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]] = proxy.handle
+        group = None
+        if journal is not None:
+            from agentscaler_gate.inbound.sharing import SharingProxy  # noqa: PLC0415 (see the class)
+            from agentscaler_gate.peers.group import Group  # noqa: PLC0415 (see the class)
+
+            seconds = options.session_drain_seconds
+            group = Group(
+                options.peers, address.port, runtime, agent, sessions, work=self.work, session_drain_seconds=seconds
+            )
+            stack.callback(lambda: journal.delete() if group.has_left else None)
+            await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
+            stack.enter_context(self.work.tracking(group.obligations))
+            handle = SharingProxy(proxy, runtime, agent, sessions, group).handle
+        handle = for_own_service(handle, options.service, has_peers=group is not None)
+        listener = await stack.enter_async_context(Port(handle, address, self.budget, INBOUND))
+        if group is not None:
+            group.start()
+        leave = None if group is None else group.leave
+        return Inbound(agent, listener, lambda: group is None or group.discovery.introduced, leave), group
+
+    async def start_egress(self, address: Address) -> None:
+        from agentscaler_gate.egress.proxy import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)
+
+        options = self.options
+        providers = options.providers or PROVIDERS
+        egress = await self.stack.enter_async_context(
+            EgressProxy(
+                self.runtime,
+                self.work,
+                providers,
+                options.cache,
+                never_hold=options.never_hold,
+                max_hold_seconds=options.max_hold_seconds,
+                timeout_seconds=options.call_timeout_seconds,
+            )
+        )
+        self.provider_wait.follow(egress.holds)
+        self.stack.callback(asyncio.create_task(self.provider_wait.enforce()).cancel)
+        self.budget.include(lambda: egress.buffered_bytes)
+        self.work.background.export(self.runtime.metrics.registry)
+        if not any(is_in_pod(url.host or "") for url in providers.values()):
+            self.runtime.metrics.open_calls.count = self.work.open_calls
+        await self.stack.enter_async_context(
+            Port(self.work.counting_calls(egress.handle), address, self.budget, EGRESS)
+        )
+        log.info("The egress proxy for %s is listening on %s.", ", ".join(providers), address)

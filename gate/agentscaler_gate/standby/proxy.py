@@ -1,0 +1,183 @@
+"""The standby's proxy.
+
+Invariant: a request is held again only if no connection was opened for it, so no request runs twice.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+import secrets
+import time
+from collections.abc import Sequence
+from contextlib import nullcontext, suppress
+from typing import Final
+
+from aiohttp import ClientConnectorError, ClientError, ClientResponse, ClientSession, ConnectionTimeoutError, web
+
+from agentscaler_gate.addressee import is_misdirected
+from agentscaler_gate.client_id import client_id
+from agentscaler_gate.peers import protocol
+from agentscaler_gate.peers.sessions import names_sse_session
+from agentscaler_gate.protocols.quiet import Quiet, QuietRequests
+from agentscaler_gate.protocols.upgrade import is_websocket
+from agentscaler_gate.standby.hold import Hold, HoldError
+from agentscaler_gate.standby_messages import CHECK_METHOD, CHECK_PATH, printable
+from agentscaler_gate.transport.address import Address
+from agentscaler_gate.transport.agent import pass_interim_responses, upstream_headers, upstream_url
+from agentscaler_gate.transport.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
+from agentscaler_gate.transport.queued import watched_in_queue
+from agentscaler_gate.transport.request_body import RequestBody
+from agentscaler_gate.transport.tunnel import tunnel
+from agentscaler_runtime import Runs, json_rpc
+
+_RETRY_AFTER_SECONDS: Final = 5
+_WORD: Final = re.compile(r"[a-z._:-]{0,20}\d?")
+"""A part of a path that is unlikely to be a token or an ID."""
+_PRODUCT: Final = re.compile(r"[A-Za-z][\w.-]{0,29}", re.ASCII)
+
+log = logging.getLogger(__name__)
+
+
+class StandbyProxy:
+    """Handles the requests of clients.
+
+    Attributes:
+        open_requests: The number of requests whose response has not ended.
+    """
+
+    def __init__(
+        self,
+        hold: Hold,
+        client: ClientSession,
+        runs: Runs,
+        quiet: QuietRequests,
+        max_hold_seconds: float,
+        *,
+        caller_header: str | None,
+    ) -> None:
+        self.open_requests = 0
+        self._hold = hold
+        self._client = client
+        self._runs = runs
+        self._quiet = quiet
+        self._max_hold_seconds = max_hold_seconds
+        self._caller_header = caller_header
+        self._id = secrets.token_hex(16)
+
+    async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Answer, hold or forward a request."""
+        self.open_requests += 1
+        try:
+            response = await self._respond(request)
+        except HoldError as error:
+            response = refusal(503, f"The request was not started because {error}. Retry later.", _RETRY_AFTER_SECONDS)
+        finally:
+            self.open_requests -= 1
+        response.force_close()  # so that the client's next request can reach a pod directly
+        return response
+
+    async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
+        if request.method == protocol.METHOD and request.path in protocol.CALLS:
+            return self._as_peer()
+        if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):  # DNS can name a standby too.
+            return web.Response(status=404)
+        until, hold = time.monotonic() + self._max_hold_seconds, self._hold
+        body, socket = RequestBody(request), is_websocket(request.headers)
+        selected = self._runs.include(request.method, request.path, socket=socket)
+        messages = await body.messages(mcp=names_sse_session(request.raw_path)) if selected else ()
+        quiet = self._quiet.kind(request.method, request.path, request.headers, messages)
+        # A WebSocket can stay open long after its run, so it takes no worker here.
+        is_run = selected and not socket and not json_rpc.only_control(messages)
+        while True:
+            has_ended = hold.has_ended(until)
+            if (pod := hold.free_pod(is_run=is_run and not has_ended)) is not None:
+                with hold.sending(pod, is_run=is_run, client=self._client_id(request, is_run=is_run)):
+                    if (response := await self._forward(pod, request, body, socket=socket)) is not None:
+                        return response
+                hold.skip(pod)
+                if not has_ended:
+                    continue
+            if quiet is Quiet.CHECK or (quiet is not None and hold.is_asleep):
+                return refusal(503, hold.failure, _RETRY_AFTER_SECONDS) if hold.failure else _without_waking(quiet)
+            if has_ended:
+                raise hold.expired()
+            await self._wait(request, messages, is_run=is_run, until=until)
+
+    async def _wait(
+        self, request: web.BaseRequest, messages: Sequence[json_rpc.Message], *, is_run: bool, until: float
+    ) -> None:
+        # While the server is still reading, it sees a disconnect by itself.
+        async with nullcontext() if request.content.is_eof() else watched_in_queue(request):
+            client = self._client_id(request, is_run=is_run)
+            await self._hold.wait(describe(request, messages), is_run=is_run, until=until, client=client)
+
+    def _client_id(self, request: web.BaseRequest, *, is_run: bool) -> str:
+        return client_id(request.headers, self._caller_header) if is_run else ""
+
+    def _as_peer(self) -> web.Response:
+        """Reply as a gate without workers or sessions. It names the other pods sooner than DNS does."""
+        backends = self._hold.backends
+        pods = () if backends is None else (*backends.ready, *backends.starting)
+        reply = protocol.Reply(self._id, leaving=True, runs=0, peers=tuple(map(str, pods)))
+        return web.Response(body=reply.encode(), content_type="application/json")
+
+    async def _forward(
+        self, pod: Address, request: web.BaseRequest, body: RequestBody, *, socket: bool
+    ) -> web.StreamResponse | None:
+        """Return the response of a pod, or None if the request is untouched because there was no connection."""
+        url = upstream_url(f"http://{pod}", request)
+        headers = upstream_headers(request, upgrade="websocket" if socket else "")
+        pass_interim_responses(request)
+        try:
+            sent = self._client.request(
+                request.method, url, headers=headers, data=body.payload(), allow_redirects=False
+            )
+            async with await sent as response:
+                if is_misdirected(response):
+                    self._hold.skip(pod)
+                    return refusal(503, "The request was not started because its pod no longer exists.", 1)
+                if not socket or response.status != 101:
+                    return await _relay(request, response)
+                with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
+                    await tunnel(request, response)
+                return Written(status=101)
+        except (ClientConnectorError, ConnectionTimeoutError):
+            return None
+        except (ClientError, OSError) as error:
+            log.warning("The gate at %s did not respond to a %s request: %s", pod, request.method, reason(error))
+            return refusal(
+                502, "The pod that the request was forwarded to closed the connection without a response.", 1
+            )
+
+
+async def _relay(request: web.BaseRequest, upstream: ClientResponse) -> web.StreamResponse:
+    response = ProxiedResponse(status=upstream.status, reason=upstream.reason, headers=end_to_end(upstream.headers))
+    response.force_close()
+    try:
+        await pass_on(request, upstream, response)
+    except (ClientError, ConnectionError):
+        if request.transport is not None:
+            request.transport.abort()  # otherwise the client would take the response for complete
+        return Written(status=502)
+    return response
+
+
+def _without_waking(quiet: Quiet) -> web.Response:
+    if quiet is Quiet.CHECK:
+        return web.Response(content_type="text/plain")
+    if quiet is Quiet.MCP_STREAM:  # This is how an MCP server says that it offers no stream.
+        return web.Response(status=405, headers={"Allow": "POST, DELETE"})
+    return refusal(503, "The service is asleep, and this request does not wake it.", 60)
+
+
+def describe(request: web.BaseRequest, messages: Sequence[json_rpc.Message]) -> str:
+    """Name a request for `explain`, without its query or any part of its path that may be a token or an ID."""
+    path = "/".join(each if _WORD.fullmatch(each) else "*" for each in request.path.split("/"))
+    text = f"{request.method} {path}"
+    if messages and (method := messages[0].method):
+        text += f" ({method})"
+    if product := _PRODUCT.match(request.headers.get("User-Agent", "")):
+        text += f" from {product[0]}"
+    return printable(text)

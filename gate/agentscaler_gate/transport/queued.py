@@ -1,0 +1,111 @@
+"""Detection of clients that disconnect while their run is queued.
+
+The gate does not read the body of a queued run beyond a small buffer, so it never reaches the end of the input. Two
+checks replace that:
+
+- If the kernel has received the whole body, it also reports the client's close.
+- Otherwise the close is stuck behind the rest of the body, on the client's host. That host resets the connection when
+  it receives data. The gate therefore sends the start of the status line early, one byte at a time. Every response
+  starts with the same nine bytes, so a client that is still connected receives exactly what it would have received.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Iterable
+from contextlib import asynccontextmanager
+from typing import Any, Final, cast
+
+from aiohttp import web
+
+from agentscaler_gate.transport.sockets import peer_closed, unread_bytes
+
+_CHECK_SECONDS: Final = 0.25
+_FIRST_PROBE_SECONDS: Final = 1.0
+"""Each further probe follows after twice the total wait. The last byte is kept for the end of the wait."""
+_RESET_SECONDS: Final = 0.01
+"""How long a reset may take to arrive. This is several round trips within a cluster."""
+
+
+@asynccontextmanager
+async def watched_in_queue(request: web.BaseRequest) -> AsyncIterator[None]:
+    """Cancel the request's handler if its client disconnects during the context, or is gone at its end."""
+    watch = _Watch(request)
+    try:
+        yield
+    finally:
+        watch.stop()
+    await watch.confirm()
+
+
+class _Watch:
+    def __init__(self, request: web.BaseRequest) -> None:
+        self._request = request
+        self._loop = asyncio.get_running_loop()
+        self._started_at = self._loop.time()
+        self._probe_after_seconds = _FIRST_PROBE_SECONDS
+        self._timer = self._loop.call_later(_CHECK_SECONDS, self._check)
+
+    def stop(self) -> None:
+        self._timer.cancel()
+
+    async def confirm(self) -> None:
+        if self._loop.time() - self._started_at < _CHECK_SECONDS:
+            return
+        if self._probe(keep=0):
+            await asyncio.sleep(_RESET_SECONDS)
+        if self._abort_if_closed():
+            raise asyncio.CancelledError
+
+    def _check(self) -> None:
+        self._timer = self._loop.call_later(_CHECK_SECONDS, self._check)
+        if self._loop.time() - self._started_at >= self._probe_after_seconds:
+            self._probe_after_seconds *= 2
+            self._probe(keep=1)
+        self._abort_if_closed()
+
+    def _abort_if_closed(self) -> bool:
+        transport = self._request.transport
+        if transport is not None and peer_closed(transport):
+            transport.abort()
+        return transport is None or transport.is_closing()
+
+    def _probe(self, *, keep: int) -> bool:
+        """Send the next byte of the status line if a close could be hidden, and return whether it was sent."""
+        request, transport = self._request, self._request.transport
+        if transport is None or transport.is_closing() or transport.is_reading():
+            return False
+        if request.content.total_bytes + unread_bytes(transport) >= (request.content_length or float("inf")):
+            return False
+        early = transport if isinstance(transport, _EarlyStatusLine) else _EarlyStatusLine(request, transport)
+        request.protocol.transport = cast("asyncio.Transport", early)
+        return early.send_next(keep)
+
+
+class _EarlyStatusLine:
+    """Replaces a transport until the next response starts, and omits the bytes of it that were sent early."""
+
+    def __init__(self, request: web.BaseRequest, transport: asyncio.Transport) -> None:
+        self._protocol = request.protocol
+        self._transport = transport
+        self._prefix = f"HTTP/{request.version.major}.{request.version.minor} ".encode()
+        self._sent = 0
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._transport, name)
+
+    def send_next(self, keep: int) -> bool:
+        if self._sent + keep >= len(self._prefix):
+            return False
+        self._transport.write(self._prefix[self._sent : self._sent + 1])
+        self._sent += 1
+        return True
+
+    def write(self, data: bytes) -> None:
+        sent, self._sent = self._sent, 0
+        if self._protocol.transport is not None:
+            self._protocol.transport = self._transport
+        self._transport.write(data[sent:])
+
+    def writelines(self, pieces: Iterable[bytes]) -> None:
+        self.write(b"".join(pieces))

@@ -1,0 +1,105 @@
+"""The gate's side of a connection to the agent or a provider. It extends aiohttp's client protocol."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from collections.abc import Callable
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import Any, Final
+
+from aiohttp import ClientResponse, StreamReader
+from aiohttp.client_proto import ResponseHandler
+from aiohttp.connector import Connection
+from aiohttp.http import RawResponseMessage
+
+from agentscaler_gate.transport.sockets import cap_receive_buffer
+
+_SALVAGED_BYTES: Final = 65_536
+
+on_interim: Final[ContextVar[Callable[[RawResponseMessage], None] | None]] = ContextVar("on_interim", default=None)
+"""Receives the interim responses, such as 103, to the requests that the current task sends. aiohttp drops them."""
+
+
+class UpstreamProtocol(ResponseHandler):
+    """Keeps an early response, reports interim responses, and buffers as little as possible."""
+
+    on_interim: Callable[[RawResponseMessage], None] | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Pause the sender as soon as the kernel stops accepting data."""
+        super().connection_made(transport)
+        if self.transport is not None and self._is_plain:
+            self.transport.set_write_buffer_limits(0)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        """Read the response that preceded a reset."""
+        if exc is not None:
+            self._salvage()
+        super().connection_lost(exc)
+
+    def set_exception(self, exc: BaseException, *cause: Any, **named: Any) -> None:
+        """Read the response that preceded a failed write."""
+        if isinstance(exc, OSError):
+            self._salvage()
+        super().set_exception(exc, *cause, **named)
+
+    def pause_reading(self) -> None:
+        """Keep the kernel from buffering MiB of a provider's or peer's response for a client that does not read."""
+        super().pause_reading()
+        if self.transport is not None:
+            cap_receive_buffer(self.transport)
+
+    def feed_data(self, data: tuple[RawResponseMessage, StreamReader], size: int = 0) -> None:
+        """Deliver a parsed response."""
+        if 102 <= data[0].code < 200 and self.on_interim is not None:
+            self.on_interim(data[0])
+        super().feed_data(data, size)
+
+    def close(self) -> None:
+        """Close the connection. Discard the rest of an upload, because the server may never read it."""
+        if self.transport is not None and not self.upgraded and self._is_plain and self.writing_paused:
+            self.abort()
+        super().close()
+
+    @property
+    def _is_plain(self) -> bool:
+        return self.transport is not None and self.transport.get_extra_info("sslcontext") is None
+
+    def _salvage(self) -> None:
+        """Read what the kernel still holds.
+
+        A server that rejects an upload can respond and close without reading it. The next write then fails, and asyncio
+        closes the socket without reading the response.
+        """
+        if self.transport is not None and self._is_plain and not self.is_eof():
+            with suppress(OSError):
+                if data := os.read(self.transport.get_extra_info("socket").fileno(), _SALVAGED_BYTES):
+                    self.data_received(data)
+
+
+class SingleUseProtocol(UpstreamProtocol):
+    """Closes after one response, without announcing it.
+
+    After `Connection: close`, a server may end a stream by closing, and a truncated one would look complete.
+    """
+
+    @property
+    def should_close(self) -> bool:
+        """Whether the connection must not return to the pool."""
+        return True
+
+
+class UpstreamResponse(ClientResponse):
+    """A response that connects `on_interim` to its connection."""
+
+    async def start(self, connection: Connection) -> ClientResponse:
+        """Wait for the final response."""
+        protocol = connection.protocol
+        assert isinstance(protocol, UpstreamProtocol)
+        protocol.on_interim = on_interim.get()
+        try:
+            return await super().start(connection)
+        finally:
+            protocol.on_interim = None

@@ -1,5 +1,0 @@
-"""The `agentscaler` command, which also works as the kubectl plugin `kubectl agentscaler`."""
-
-from agentscaler.cli.commands import app
-
-__all__ = ["app"]

@@ -1,0 +1,119 @@
+"""The conditions about the shared queue and about sessions."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
+from agentscaler.controller.status.facts import Inputs, PeerHealth, Peers
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import Mode
+from agentscaler.kube.manifests.owned_objects import inject_advice
+from agentscaler.sidecar.peers import service_name
+
+_SHARED: Final = ConditionType.QUEUE_SHARED
+_AT_RISK: Final = ConditionType.SESSIONS_AT_RISK
+_WAITING: Final = Condition(_SHARED, None, Reason.WAITING_FOR_PEERS, "The gates have not reported their peers yet.")
+_CONNECTED: Final = Condition(_SHARED, True, Reason.PEERS_CONNECTED, "The gates share their queue.")
+
+
+def conditions(inputs: Inputs, peers: Peers) -> tuple[Condition, ...]:
+    """Return those of the conditions QueueShared and SessionsAtRisk that apply to this object."""
+    found = (_queue_shared(inputs, peers), _sessions_at_risk(inputs))
+    return tuple(each for each in found if each is not None)
+
+
+def with_sharing_advice(uneven: Condition, inputs: Inputs) -> Condition:
+    """Add the remedy that depends on `spec.gate` to an UnevenLoad condition."""
+    if not uneven.status or inputs.spec is None:
+        return uneven
+    if inputs.shares_queue:
+        advice = "The shared queue does not move requests that belong to a session. Also check QueueShared."
+    else:
+        advice = "If any pod can serve any run, set spec.gate.shareQueue to true, so that idle pods take queued runs."
+    return replace(uneven, message=f"{uneven.message} {advice}")
+
+
+def _stored(inputs: Inputs, kind: ConditionType, default_reason: Reason) -> Condition | None:
+    return find_condition(inputs.stored_conditions, kind, default_reason)
+
+
+def _queue_shared(inputs: Inputs, peers: Peers) -> Condition | None:
+    stored = _stored(inputs, _SHARED, _WAITING.reason)
+    if peers.problem is not None:
+        return Condition(_SHARED, False, peers.problem.reason, peers.problem.message)
+    if not inputs.shares_queue:
+        return stored if peers.retrying or inputs.live.unread else None  # kept until the Service has been deleted
+    if inputs.lacks_peer_args:
+        message = (
+            f"{inputs.record.target} has no gate with the current shareQueue and sessionHeaders, and "
+            f"the operator never edits adopted templates. {inject_advice(inputs.record)}"
+        )
+        return Condition(_SHARED, False, Reason.GATE_NOT_PATCHED, message)
+    if peers.health is not None:
+        return _observed(inputs, peers.health)
+    fixed = {Reason.PEER_SERVICE_FORBIDDEN, Reason.PEER_SERVICE_FAILED, Reason.GATE_NOT_PATCHED}
+    return _WAITING if stored is None or (stored.reason in fixed and not peers.retrying) else stored
+
+
+def _observed(inputs: Inputs, health: PeerHealth) -> Condition:
+    match health:
+        case PeerHealth.CONNECTED:
+            return _CONNECTED
+        case PeerHealth.DISCOVERY_FAILED:
+            return _failing(
+                Reason.PEER_DISCOVERY_FAILED,
+                f"Some gates cannot resolve Service {service_name(inputs.record.name)}. Check that the pods use the "
+                "cluster's DNS and that no NetworkPolicy blocks it.",
+            )
+        case PeerHealth.INCOMPATIBLE:
+            return _failing(
+                Reason.PEERS_INCOMPATIBLE,
+                "Some pods run a gate that does not share its queue. Check that the rollout finishes, and that "
+                "spec.gate.image does not name an older version.",
+            )
+        case PeerHealth.UNREACHABLE:
+            return _failing(
+                Reason.PEERS_UNREACHABLE,
+                "Some gates cannot reach all of their peers. Check for pods or nodes that are down, and that "
+                f"NetworkPolicies allow TCP port {inputs.gate_args.listen_port} between the pods.",
+            )
+
+
+def _failing(reason: Reason, cause: str) -> Condition:
+    effect = "Until then, these gates queue runs on their own, and sessions may not reach their pod."
+    return Condition(_SHARED, False, reason, f"{cause} {effect}")
+
+
+def _sessions_at_risk(inputs: Inputs) -> Condition | None:
+    """Return the condition, which appears with the first session that is at risk and then stays."""
+    spec, stored = inputs.spec, _stored(inputs, _AT_RISK, Reason.NO_SESSIONS)
+    if spec is None or spec.gate is None:
+        return None
+    names = (SignalName.SESSIONS, SignalName.SESSION_RATE)
+    if inputs.shares_queue:
+        safe = Reason.SESSIONS_ROUTED, "The gates route each session to its pod. See the QueueShared condition."
+    elif _max_replicas(inputs) <= 1:
+        safe = Reason.SINGLE_REPLICA, "Only one replica is allowed, so every request reaches the pod of its session."
+    elif any(inputs.observation.at_least(name) for name in names):
+        message = (
+            "Clients use sessions, and more than one replica is allowed. A request fails if it reaches a pod other "
+            "than the one that holds its session. Set spec.gate.shareQueue to true, or allow only one replica. Ignore "
+            "this if the pods share their session state or a load balancer keeps each session on its pod."
+        )
+        return Condition(_AT_RISK, True, Reason.SESSIONS_NOT_ROUTED, message)
+    elif all(inputs.observation.value(name) == 0 for name in names):
+        safe = Reason.NO_SESSIONS, "The gates have seen no session recently."
+    else:
+        return stored
+    return None if stored is None else Condition(_AT_RISK, False, *safe)
+
+
+def _max_replicas(inputs: Inputs) -> int:
+    """Return the highest replica count that exists or that the policy allows."""
+    live = inputs.live.workload.replicas if inputs.live.workload is not None else 0
+    if inputs.policy is None or inputs.policy.replicas.mode is not Mode.AUTO:
+        return live
+    bounds = inputs.policy.replicas
+    return max(live, bounds.max, *(max(each.min or 0, each.max or 0) for each in bounds.schedules))

@@ -1,1 +1,0 @@
-"""The operator process: its configuration and its lifecycle."""

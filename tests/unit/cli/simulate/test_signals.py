@@ -1,0 +1,50 @@
+"""The simulator supplies every signal that the core reads. Otherwise, benchmarks would measure different decisions."""
+
+from __future__ import annotations
+
+import re
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pytest
+
+from agentscaler import core
+from agentscaler.core.decide import decide
+from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler_cli.simulate import product
+from agentscaler_cli.simulate.engine.model import GIBIBYTE, Variant, Workers
+from agentscaler_cli.simulate.run import Timeline, play, prepare
+from agentscaler_cli.simulate.traces.recording import Trace
+from tests.support.signals.expected import WITHOUT_GATE
+
+pytestmark = [pytest.mark.slow, pytest.mark.simulator]
+
+NOT_SIMULATED = {
+    SignalName.LATENCY: "no objective of the simulated service is about it",
+    SignalName.EXTERNAL_DEMAND: "all work comes as requests",
+    SignalName.EXTERNAL_RUNNING: "all work comes as requests",
+    SignalName.BACKGROUND_RUNS: "all work is done within requests",
+    SignalName.PROVIDER_WAIT_RATIO: "simulated pods reject runs while their breakers are open",
+    SignalName.APPLIED_GENERATION: "it only shows that a queue worker has settings",
+    SignalName.IDLE_TIME: "the simulated service never sleeps",
+    SignalName.BYPASSING: "it only keeps a service from sleeping",
+    SignalName.EXTRA_RUN_RATE: "simulated runs are not nested",
+    SignalName.SPARE_WORKERS: "simulated runs have no clients",
+} | dict.fromkeys(WITHOUT_GATE, "the simulated service has a gate; the benchmark without one supplies them itself")
+
+
+def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    sources = "".join(path.read_text() for path in Path(core.__file__).parent.rglob("*.py"))
+    read = {SignalName[name] for name in re.findall(r"\bSignalName\.([A-Z_0-9]+)", sources)}
+    given: set[SignalName] = set()
+
+    def noting(policy: Any, target: Any, observation: Observation, *rest: Any) -> Any:
+        given.update(observation.signals)
+        return decide(policy, target, observation, *rest)
+
+    monkeypatch.setattr(product, "decide", noting)
+    trace = Trace("steady", np.arange(120.0), 120.0, service_seconds=np.full(120, 6.0))
+    case = prepare(trace, Variant(workers=Workers.FREE, cache_bytes=GIBIBYTE), 0, reference=False)
+    play(case, product.Agentscaler(), Timeline())
+    assert read - given == NOT_SIMULATED.keys()
