@@ -1,18 +1,24 @@
 """A queue in which one client's batch does not stall the other clients. No I/O.
 
-A client has a *batch* while several of its runs wait. Only a batch is passed: no newer run passes any other client,
-however many runs that client has in flight.
+Question: which waiting run gets the next free worker?
+
+A client has a *batch* while at least `BATCH_RUNS` of its runs wait. Newer runs can overtake only a batch. They never
+overtake any other client, however many runs that client has in flight.
 
 1. A free worker goes to the oldest run outside a batch, or else to the batch with the fewest runs in flight. A batch
-   without a run in flight competes by age too.
-2. While several clients use the pod, a client with a batch does not get the last worker. Order alone would leave the
-   other clients waiting for the end of a long run.
+   without a run in flight competes by age, as if it were no batch.
+2. While several clients use the pod, a client with a batch does not get the last worker, which is then *spare*. Order
+   alone would leave the other clients waiting for the end of a long run.
 3. A full queue rejects the newest run of the largest batch.
 
-Runs that name no client may come from many, so no newer run passes them, and no batch displaces them. They may also
-come from one, so they pass or displace only a client with more runs than all of them.
+Runs that name no client are *anonymous*, and have the empty string as their client. They may come from many clients, so
+no newer run overtakes them, and no batch displaces them. They may also come from a single client, so they overtake or
+displace only a client that has more runs than all of them together.
 
 Invariant: a client has an entry only while it has a run that waits or is in flight. Past service is not remembered.
+
+Example: a pod has 4 workers. Client A has 4 runs in flight and 6 in the queue when client B sends one. B's run gets the
+next free worker, although 6 runs are older. For 60 s after B's request, A's batch then gets at most 3 workers.
 """
 
 from __future__ import annotations
@@ -29,11 +35,14 @@ from agentscaler_runtime.limiter import WorkerLimiter
 from agentscaler_runtime.run_queue import RunQueue, Waiter, first_movable, first_unheld
 
 SPARE_SECONDS: Final = 60.0
-"""The last worker is kept for this long after a second client was last seen."""
+"""How long the last worker stays spare after a second client was last seen.
+
+A longer time would cover longer pauses of that client, and cost the batch more throughput.
+"""
 MIN_WORKERS_FOR_SPARE: Final = 3
-"""With fewer workers, the spare one would cost a batch half of its throughput."""
+"""The fewest workers of a pod that keeps a spare one. With two, it would cost a batch half of its throughput."""
 BATCH_RUNS: Final = 3
-"""The fewest waiting runs that count as a batch."""
+"""The fewest waiting runs that count as a batch. A client with one or two keeps its place in the queue."""
 ONSET_SECONDS: Final = 0.5
 """How long the last worker waits for the rest of a burst. Otherwise, a batch would take it before it had a queue."""
 REMOTE_BATCH_SECONDS: Final = 5.0
@@ -45,17 +54,24 @@ of its own and a steady stream of other clients would keep it waiting."""
 
 @dataclass(slots=True)
 class _Client:
+    """The runs of one client in this pod."""
+
     running: int = 0
     waiters: dict[Waiter, None] = field(default_factory=dict)
+    """Its queued runs, as an ordered set with the oldest first."""
     started_at: float = -math.inf
+    """When one of its runs last got a worker."""
     remote_batch_until: float = -math.inf
+    """Until when it counts as having a batch in another pod."""
 
     @property
     def runs(self) -> int:
+        """The number of its runs that wait or are in flight."""
         return self.running + len(self.waiters)
 
     def may_begin_batch(self, now: float) -> bool:
-        waits_since = next((each.arrived_at for each in self.waiters), now)
+        """Return whether it has just started so many runs that more of the same burst are probably on their way."""
+        waits_since = next((waiter.arrived_at for waiter in self.waiters), now)
         return self.running + 1 >= BATCH_RUNS and now < min(self.started_at, waits_since) + ONSET_SECONDS
 
 
@@ -67,20 +83,26 @@ class FairQueue(RunQueue):
         self._clock = clock
         self._clients: dict[str, _Client] = {}
         self._running_total = 0
-        self._workers: Callable[[], int] = lambda: 0
-        self._latest: str | None = None
-        self._latest_at = self._other_at = -math.inf
-        """When the latest client was last seen, and when any other one was."""
+        self._worker_limit: Callable[[], int] = lambda: 0
+        self._latest_client: str | None = None
+        """The client that has most recently asked for a worker."""
+        self._latest_client_seen_at = -math.inf
+        self._other_client_seen_at = -math.inf
+        """When any client other than `_latest_client` last asked for a worker."""
 
     def install(self, limiter: WorkerLimiter, registry: CollectorRegistry) -> None:
         """Become the queue of a limiter, and export the metrics."""
-        limiter.queue, self._workers = self, lambda: limiter.limit
+        limiter.queue = self
+        self._worker_limit = lambda: limiter.limit
         Gauge(
             "agent_spare_workers", "Idle workers that are kept from clients with a batch.", registry=registry
         ).set_function(lambda: self.keeps_spare and limiter.running < limiter.limit)
         Gauge(
             "agent_top_caller_queue_depth", "Number of waiting runs of the client that has the most.", registry=registry
-        ).set_function(lambda: max((len(each.waiters) for name, each in self._clients.items() if name), default=0))
+        ).set_function(self._deepest_client_queue)
+
+    def _deepest_client_queue(self) -> int:
+        return max((len(entry.waiters) for client, entry in self._clients.items() if client), default=0)
 
     @property
     def clients(self) -> int:
@@ -90,7 +112,7 @@ class FairQueue(RunQueue):
     @property
     def keeps_spare(self) -> bool:
         """Whether the next run of some client could not get the last worker."""
-        return any(map(self._leaves_spare, self._clients))
+        return any(map(self._must_leave_spare, self._clients))
 
     def has_batch(self, client: str) -> bool:
         """Return whether so many runs of a client wait here that other clients may pass them."""
@@ -107,7 +129,7 @@ class FairQueue(RunQueue):
         client = self._clients.setdefault(waiter.admission.client, _Client())
         client.waiters[waiter] = None
         if waiter.admission.returning:
-            client.waiters = dict.fromkeys(sorted(client.waiters, key=lambda each: each.arrived_at))
+            client.waiters = dict.fromkeys(sorted(client.waiters, key=lambda queued: queued.arrived_at))
 
     def remove(self, waiter: Waiter) -> None:
         """Remove a run, if it is still here."""
@@ -128,73 +150,103 @@ class FairQueue(RunQueue):
             del self._clients[client]
 
     def asks(self, client: str, *, is_last: bool) -> bool:
-        """Note that a client asks for a worker, and return whether it may take one that no waiting run can use."""
-        if client != self._latest:
-            self._latest, self._other_at = client, self._latest_at
-        self._latest_at = self._clock()
-        return not (is_last and self._leaves_spare(client))
+        """Record that a client asks for a worker, and return whether it may take one that no waiting run can use.
+
+        `is_last` says that this is the only free worker.
+        """
+        if client != self._latest_client:
+            self._latest_client = client
+            self._other_client_seen_at = self._latest_client_seen_at
+        self._latest_client_seen_at = self._clock()
+        return not (is_last and self._must_leave_spare(client))
 
     def next(self, holds: Callable[[str], bool], *, is_last: bool) -> Waiter | None:
-        """Return the run that gets a free worker, or None if the worker stays idle."""
+        """Return the run that gets a free worker, or None if the worker stays idle.
+
+        Args:
+            holds: Returns whether the runs of a route must stay in the queue, for example during a provider's outage.
+            is_last: Whether this is the only free worker.
+        """
         if not self._waiters:
             return None
-        heads = [head for each in self._clients.values() if (head := first_unheld(each.waiters, holds)) is not None]
-        if is_last and all(self._leaves_spare(each.admission.client) for each in heads):
+        heads = [head for entry in self._clients.values() if (head := first_unheld(entry.waiters, holds)) is not None]
+        if is_last and all(self._must_leave_spare(head.admission.client) for head in heads):
             return None
-        return self._first(heads, lambda each: (0, each.arrived_at) if self._starves(each) else self._rank(each))
+        return self._choose(heads, self._rank_unless_starving)
 
     def next_movable(self, client: str | None = None, *, without: Container[str] = ()) -> Waiter | None:
-        """Return the run that gets a worker of another pod, which may be for one client, or not for some."""
+        """Return the run that gets a worker of another pod. Consider only `client` if given, and none of `without`."""
         names = (name for name in self._clients if client in (None, name) and name not in without)
         heads = (first_movable(self._clients[name].waiters) for name in names)
-        return self._first(list(filter(None, heads)), self._rank)
+        return self._choose(list(filter(None, heads)), self._rank)
 
     def precedes(self, first: Waiter, second: Waiter) -> bool:
-        """Return whether one run is due before another. It need not wait any more."""
+        """Return whether one run is due before another. The runs need not be in the queue any longer."""
         return self._rank(first) <= self._rank(second)
 
     def displaced_by(self, client: str) -> Waiter | None:
-        """Return the newest run of the largest batch, unless the new run's client would then have as many runs."""
+        """Return the run that a full queue rejects to make room for a client's new run, or None to reject the new one.
+
+        That is the newest run of the largest batch, unless the new run's client would then have as many runs.
+        """
         batches = filter(self.has_batch, self._clients)
-        heaviest = max(batches, key=lambda name: (self._weight(name), bool(name)), default=None)
-        if heaviest is None or self._weight(heaviest) <= self._runs(client) + 1:
+        # In a tie, a named client counts as larger than the anonymous runs.
+        largest = max(batches, key=lambda name: (self._displacement_weight(name), bool(name)), default=None)
+        if largest is None or self._displacement_weight(largest) <= self._runs_of(client) + 1:
             return None
-        return next(reversed(self._clients[heaviest].waiters))
+        return next(reversed(self._clients[largest].waiters))
 
-    def _first(self, heads: Sequence[Waiter], rank: Callable[[Waiter], tuple[int, float]]) -> Waiter | None:
-        first = min(heads, key=rank, default=None)
-        if first is None or first.admission.client:
-            return first
-        unnamed = self._clients[""].running
-        older = (x for x in heads if x.arrived_at < first.arrived_at and self._running(x.admission.client) <= unnamed)
-        return min(older, key=rank, default=first)
+    def _choose(self, heads: Sequence[Waiter], rank: Callable[[Waiter], tuple[int, float]]) -> Waiter | None:
+        """Return the run with the lowest rank. `heads` has the first eligible run of each client."""
+        best = min(heads, key=rank, default=None)
+        if best is None or best.admission.client:
+            return best
+        # An anonymous run overtakes only clients with more runs in flight than all anonymous runs together.
+        anonymous_running = self._clients[""].running
+        not_overtaken = (
+            head
+            for head in heads
+            if head.arrived_at < best.arrived_at and self._running_of(head.admission.client) <= anonymous_running
+        )
+        return min(not_overtaken, key=rank, default=best)
 
-    def _weight(self, client: str) -> int:
-        return self._runs(client) if client else min(self._runs(client), BATCH_RUNS)
+    def _displacement_weight(self, client: str) -> int:
+        """Return the size of a client's batch in a full queue. Anonymous runs count as the smallest possible batch."""
+        return self._runs_of(client) if client else min(self._runs_of(client), BATCH_RUNS)
 
-    def _runs(self, client: str) -> int:
+    def _runs_of(self, client: str) -> int:
         return self._clients[client].runs if client in self._clients else 0
 
-    def _leaves_spare(self, client: str) -> bool:
-        """Return whether a client must leave the last worker to others."""
-        if not self._running(client) or self._workers() < MIN_WORKERS_FOR_SPARE:
-            return False
-        entry, now = self._clients[client], self._clock()
-        has_batch = self.has_batch(client) or now < entry.remote_batch_until or entry.may_begin_batch(now)
-        return has_batch and self._is_contested(client)
-
-    def _is_contested(self, client: str) -> bool:
-        """Return whether any other client has been seen recently."""
-        return self._clock() < (self._other_at if client == self._latest else self._latest_at) + SPARE_SECONDS
-
-    def _running(self, client: str) -> int:
+    def _running_of(self, client: str) -> int:
+        """Return a client's runs in flight. An anonymous run counts as the only one of its client, so it gets 0."""
         return self._clients[client].running if client and client in self._clients else 0
 
-    def _rank(self, waiter: Waiter) -> tuple[int, float]:
-        client = waiter.admission.client
-        return self._running(client) if self.has_batch(client) else 0, waiter.arrived_at
+    def _must_leave_spare(self, client: str) -> bool:
+        """Return whether a client must leave the last worker to others."""
+        if not self._running_of(client) or self._worker_limit() < MIN_WORKERS_FOR_SPARE:
+            return False
+        entry = self._clients[client]
+        now = self._clock()
+        has_batch = self.has_batch(client) or now < entry.remote_batch_until or entry.may_begin_batch(now)
+        return has_batch and self._has_recent_competitor(client)
 
-    def _starves(self, waiter: Waiter) -> bool:
+    def _has_recent_competitor(self, client: str) -> bool:
+        """Return whether any other client has asked for a worker within `SPARE_SECONDS`."""
+        seen_at = self._other_client_seen_at if client == self._latest_client else self._latest_client_seen_at
+        return self._clock() < seen_at + SPARE_SECONDS
+
+    def _rank(self, waiter: Waiter) -> tuple[int, float]:
+        """Return a run's sort key, of which the lowest goes first. Only a batch ranks by its runs in flight."""
+        client = waiter.admission.client
+        penalty = self._running_of(client) if self.has_batch(client) else 0
+        return penalty, waiter.arrived_at
+
+    def _rank_unless_starving(self, waiter: Waiter) -> tuple[int, float]:
+        return (0, waiter.arrived_at) if self._is_starving(waiter) else self._rank(waiter)
+
+    def _is_starving(self, waiter: Waiter) -> bool:
         entry = self._clients[waiter.admission.client]
-        holds_most = entry.running > self._running_total - entry.running + 1
-        return not holds_most and self._clock() >= max(entry.started_at, waiter.arrived_at) + STARVING_SECONDS
+        running_of_others = self._running_total - entry.running
+        holds_most_workers = entry.running > running_of_others + 1
+        unserved_since = max(entry.started_at, waiter.arrived_at)
+        return not holds_most_workers and self._clock() >= unserved_since + STARVING_SECONDS

@@ -1,7 +1,16 @@
-"""Keeps new runs in the queue while a provider could not serve them, for a bounded time.
+"""Keeps new runs in the queue while a model provider could not serve them, for a bounded time.
 
-The gate cannot see which run makes a call. A route counts as concerned until one of its runs has succeeded without the
-failing provider.
+Question: may a run start now, or would it only occupy a worker while its provider calls fail?
+
+There are two *causes* for holding runs back: an outage, which has opened a circuit breaker, and a rate limit. The gate
+cannot see which run makes which call. It therefore decides by *route*, which is a run's path without the IDs in it. It
+assumes that a route needs the failing provider until one of its runs has succeeded without it.
+
+Invariant: a draining gate holds back no run, and a cause that persists ends in a rejection, not in an endless wait.
+
+Example: a pod has 8 idle workers and a long queue of one route when a breaker opens. Runs start at 0, 5, 10 and 15 s,
+and their calls are held. Half of the workers are now busy, so the next runs start at 35 and 55 s. At 60 s, the gate
+rejects the runs that are still queued.
 """
 
 from __future__ import annotations
@@ -19,24 +28,37 @@ from prometheus_client import Counter
 from agentscaler_runtime import CircuitOpenError, RejectReason, Runtime
 
 RUN_WAIT_SECONDS: Final = 60.0
-"""The longest wait for a provider, unless the user sets it or the longest hold of a call."""
+"""The default for a run's longest wait for a provider. It equals the default for the longest hold of a call."""
 RATE_LIMIT_SECONDS: Final = 20.0
-"""The longest wait for a rate limit while the queue holds more runs than have started in this time. In a lasting
-overload, a longer queue would only make every run slower. A shorter queue is draining, and its runs are kept."""
-START_EVERY_SECONDS, CROWDED_START_EVERY_SECONDS = 5.0, 20.0
-"""One run of a held route starts this often, because it may show a recovery or need no provider. In an outage, each
-keeps its worker, so the longer interval applies once half of the workers are busy. The last worker is left to
-other routes."""
+"""The longest wait for a rate limit while the queue holds more runs than have started in this time.
+
+In such a sustained overload, a longer queue would only make every run slower. A shorter queue is shrinking, so its runs
+get the full wait.
+"""
+START_EVERY_SECONDS: Final = 5.0
+"""One run of a held route starts this often, because it may show a recovery, or turn out to need no provider."""
+CROWDED_START_EVERY_SECONDS: Final = 20.0
+"""The same interval in an outage, once half of the workers are busy. It is longer, as each run keeps its worker."""
 FREE_SECONDS: Final = 10.0
-"""For this long after one of its runs has succeeded without the failing provider, a route is not held."""
+"""For this long after one of its runs has succeeded without the failing provider, a route is not held at all.
+
+It is short, because other runs of the route may need that provider.
+"""
 MIXED_SECONDS: Final = 60.0
 """For this long after one of its runs has needed no provider, an outage holds a route only if workers are scarce."""
-RAMP_SECONDS, RAMP_RUNS_PER_SECOND = 5.0, 1.0
-"""For this long after a rate limit, the runs in flight grow at this rate. Otherwise the whole queue would start at
-once, and every run would be slow."""
+RAMP_SECONDS: Final = 5.0
+"""For this long after a rate limit, the runs in flight grow slowly.
+
+Otherwise the whole queue would start at once, and every run would be slow.
+"""
+RAMP_RUNS_PER_SECOND: Final = 1.0
+"""The rate at which the runs in flight may grow during `RAMP_SECONDS`."""
 _TICK_SECONDS: Final = 0.25
+"""The time between two checks of the queue, and so the precision of the longest wait."""
 _RETRY_SECONDS: Final = 5.0
+"""The `Retry-After` of a rejected run."""
 _MAX_ROUTES: Final = 256
+"""The most routes that each table remembers. Clients choose the paths, so the tables need a bound."""
 
 
 class Providers(Protocol):
@@ -49,30 +71,32 @@ class Providers(Protocol):
         """Return whether new runs would only take quota from the started ones."""
 
     def served_at(self) -> float:
-        """Return when a failing or throttled target was last sent a call that succeeded. Infinity if there is none."""
+        """Return when a model that is failing or throttled last served a call. Infinity if no model is failing."""
 
     def worked_at(self) -> float:
-        """Return when any target whose calls are held was last sent a call that succeeded."""
+        """Return when any model last served a call. Like `served_at`, this is the time at which the call was sent."""
 
     def useful_wait_seconds(self) -> float:
         """Return for how long a run can wait and still finish before its client leaves."""
 
 
-class _Wait:
-    """The recent moments at which one cause has held back the queue.
+class _WaitLimit:
+    """Enforces a longest wait, from the recent ticks at which one cause has held back the queue.
 
-    Runs are rejected only if these cover half of the longest wait. A short hold spares runs that wait for a worker.
+    It rejects runs only if those ticks cover half of the longest wait. Otherwise a short hold would reject the runs
+    that have mostly waited for a worker.
     """
 
     def __init__(self, max_seconds: float) -> None:
         self._max_seconds = max_seconds
-        self._ticks: deque[float] = deque(maxlen=max(1, math.ceil(max_seconds / 2 / _TICK_SECONDS)))
+        ticks_in_half_of_wait = max(1, math.ceil(max_seconds / 2 / _TICK_SECONDS))
+        self._ticks: deque[float] = deque(maxlen=ticks_in_half_of_wait)
 
     def tick(self, now: float) -> float:
-        """Record a moment, and return the latest arrival time of the runs that have waited long enough."""
+        """Record that the queue is held. Return the arrival time up to which runs have waited for too long."""
         self._ticks.append(now)
-        is_over = len(self._ticks) == self._ticks.maxlen and now - self._ticks[0] <= self._max_seconds
-        return now - self._max_seconds if is_over else -math.inf
+        covers_half = len(self._ticks) == self._ticks.maxlen and now - self._ticks[0] <= self._max_seconds
+        return now - self._max_seconds if covers_half else -math.inf
 
 
 class ProviderWait:
@@ -89,14 +113,23 @@ class ProviderWait:
         self._max_seconds = max_seconds
         self._clock = clock
         self._providers: Providers | None = None
-        self._throttled_at, self._throttled_runs = -math.inf, 0
-        self._free: TTLCache[str, None] = TTLCache(_MAX_ROUTES, FREE_SECONDS, clock)
-        self._mixed: TTLCache[str, None] = TTLCache(_MAX_ROUTES, MIXED_SECONDS, clock)
-        self._started_at: LRUCache[str, float] = LRUCache(_MAX_ROUTES)
-        self._waits = {each: _Wait(max_seconds) for each in (RejectReason.BREAKER, RejectReason.RATE_LIMIT)}
-        self._overload = _Wait(min(max_seconds, RATE_LIMIT_SECONDS))
-        self._starts: deque[float] = deque()
-        self._held = Counter(
+        self._throttled_at = -math.inf
+        """When a rate limit was last seen to hold up the started runs."""
+        self._runs_when_throttled = 0
+        """The number of runs in flight at that time, from which the ramp begins."""
+        self._free_routes: TTLCache[str, None] = TTLCache(_MAX_ROUTES, FREE_SECONDS, clock)
+        """The routes of which a run has just succeeded without the failing provider."""
+        self._mixed_routes: TTLCache[str, None] = TTLCache(_MAX_ROUTES, MIXED_SECONDS, clock)
+        """The routes of which a run has recently succeeded without any provider."""
+        self._last_start_by_route: LRUCache[str, float] = LRUCache(_MAX_ROUTES)
+        """When each held route last started a run. A route without an entry may start one now."""
+        self._wait_limits = {
+            cause: _WaitLimit(max_seconds) for cause in (RejectReason.BREAKER, RejectReason.RATE_LIMIT)
+        }
+        self._overload_wait_limit = _WaitLimit(min(max_seconds, RATE_LIMIT_SECONDS))
+        self._recent_starts: deque[float] = deque()
+        """The start times of the runs in the last `RATE_LIMIT_SECONDS`, without those of free routes."""
+        self._held_seconds_total = Counter(
             "agent_provider_wait_seconds",
             "Time during which queued runs were waiting for a rate limit or an open circuit breaker.",
             registry=None,
@@ -104,25 +137,31 @@ class ProviderWait:
 
     def follow(self, providers: Providers) -> None:
         """Begin to hold runs, and export the metrics."""
-        self._providers, runtime = providers, self._runtime
-        runtime.limiter.holds, runtime.limiter.on_start = self._holds, self._started
-        runtime.metrics.rejected.labels(RejectReason.RATE_LIMIT.value)
-        runtime.metrics.registry.register(self._held)
+        self._providers = providers
+        runtime = self._runtime
+        runtime.limiter.holds = self._holds
+        runtime.limiter.on_start = self._run_started
+        runtime.metrics.rejected.labels(RejectReason.RATE_LIMIT.value)  # exports the series with the value 0
+        runtime.metrics.registry.register(self._held_seconds_total)
 
     def succeeded(self, route: str, started_at: float) -> None:
-        """Record a successful run."""
+        """Learn from a successful run which providers its route can do without."""
         if self._providers is None:
             return
         served_at = self._providers.served_at()
-        if self._providers.worked_at() < started_at:
-            self._mixed[route] = None
-        if served_at < started_at or served_at == math.inf:
-            self._started_at.pop(route, None)
-        if served_at < started_at and self._max_seconds:
-            self._free[route] = None
-            self._runtime.limiter.pump()
+        # A model that has served no call since the run started cannot have contributed to it.
+        needed_no_provider = self._providers.worked_at() < started_at
+        avoided_failing_provider = served_at < started_at
+        no_provider_fails = served_at == math.inf
+        if needed_no_provider:
+            self._mixed_routes[route] = None
+        if avoided_failing_provider or no_provider_fails:
+            self._last_start_by_route.pop(route, None)
+        if avoided_failing_provider and self._max_seconds:
+            self._free_routes[route] = None
+            self._runtime.limiter.pump()  # starts the queued runs of the route
         else:
-            self._free.pop(route, None)
+            self._free_routes.pop(route, None)
 
     async def enforce(self) -> None:
         """Call `tick` until canceled."""
@@ -132,59 +171,91 @@ class ProviderWait:
 
     def tick(self) -> None:
         """Count the wait, and reject the runs whose time is up."""
-        limiter, now = self._runtime.limiter, self._clock()
-        while self._starts and self._starts[0] < now - RATE_LIMIT_SECONDS:
-            self._starts.popleft()
+        limiter = self._runtime.limiter
+        now = self._clock()
+        while self._recent_starts and self._recent_starts[0] < now - RATE_LIMIT_SECONDS:
+            self._recent_starts.popleft()
         if self._providers is None or not limiter.waiting or (cause := self._cause()) is None:
             return
-        if routes := {each for each in limiter.waiting_routes() if each not in self._free}:
-            self._held.inc(_TICK_SECONDS)
-            until = latest = self._waits[cause].tick(now)
-            if cause is RejectReason.BREAKER:  # a later start would act, and so would the client's next attempt
-                until = latest = max(until, now - self._providers.useful_wait_seconds())
-            else:
-                sooner = self._overload.tick(now)
-                until = max(until, sooner) if limiter.waiting > len(self._starts) else until
-            limiter.refuse_waiting(cause, _RETRY_SECONDS, arrived_until=until, routes=routes, light_until=latest)
+        held_routes = {route for route in limiter.waiting_routes() if route not in self._free_routes}
+        if not held_routes:
+            return
+        self._held_seconds_total.inc(_TICK_SECONDS)
+
+        # The gate rejects the runs that arrived up to `cutoff`.
+        cutoff = self._wait_limits[cause].tick(now)
+        if cause is RejectReason.BREAKER:
+            # A run that starts too late for its client would still act, and so would the client's next attempt.
+            cutoff = max(cutoff, now - self._providers.useful_wait_seconds())
+        # In a fair queue, the shorter wait of an overload spares a client while another one has a larger batch.
+        light_client_cutoff = cutoff
+        if cause is RejectReason.RATE_LIMIT:
+            overload_cutoff = self._overload_wait_limit.tick(now)
+            is_overloaded = limiter.waiting > len(self._recent_starts)
+            if is_overloaded:
+                cutoff = max(cutoff, overload_cutoff)
+        limiter.refuse_waiting(
+            cause, _RETRY_SECONDS, arrived_until=cutoff, routes=held_routes, light_until=light_client_cutoff
+        )
 
     def _holds(self, route: str) -> bool:
-        if (cause := self._cause()) is None or route in self._free:
+        """Return whether the next run of a route must stay in the queue, even if a worker is free."""
+        if (cause := self._cause()) is None or route in self._free_routes:
             return False
-        if not route or not self._max_seconds:  # a peer that asks for a worker starts runs of each route itself
+        # A request without a route is a peer that asks for a worker. That peer starts its own occasional runs.
+        if not route or not self._max_seconds:
             return True
-        if route not in self._started_at:
+        if route not in self._last_start_by_route:
             return False
-        if cause is RejectReason.BREAKER and self._runtime.running >= max(1, self._runtime.limiter.limit - 1):
-            return True
-        is_crowded = cause is RejectReason.BREAKER and self._is_crowded()
-        seconds = CROWDED_START_EVERY_SECONDS if is_crowded else START_EVERY_SECONDS
-        if cause is RejectReason.BREAKER and not is_crowded and route in self._mixed:
-            return False
-        return self._clock() < self._started_at[route] + seconds
+        interval_seconds = START_EVERY_SECONDS
+        if cause is RejectReason.BREAKER:
+            only_last_worker_is_left = self._runtime.running >= max(1, self._runtime.limiter.limit - 1)
+            if only_last_worker_is_left:  # it stays free for other routes
+                return True
+            if self._is_crowded():
+                interval_seconds = CROWDED_START_EVERY_SECONDS
+            elif route in self._mixed_routes:
+                return False
+        return self._clock() < self._last_start_by_route[route] + interval_seconds
 
-    def _started(self, route: str) -> None:
-        if route not in self._free:
-            self._starts.append(self._clock())
-        if route not in self._free and (self._cause() or self._clock() - self._throttled_at < RAMP_SECONDS):
-            self._started_at[route] = self._clock()
+    def _run_started(self, route: str) -> None:
+        if route in self._free_routes:
+            return
+        self._recent_starts.append(self._clock())
+        if self._cause() or self._clock() - self._throttled_at < RAMP_SECONDS:
+            self._last_start_by_route[route] = self._clock()
 
     def _is_crowded(self) -> bool:
+        """Return whether at least half of the workers are busy."""
         return 2 * self._runtime.running >= self._runtime.limiter.limit
 
     def _cause(self) -> RejectReason | None:
-        # A drain ends when no run is in flight, and would leave the queue behind.
+        """Return why new runs should wait now, or None if they need not."""
+        # A drain ends when no run is in flight, and would leave a held queue behind.
         if self._providers is None or not self._runtime.ready:
             return None
-        if self._providers.is_down():
-            try:
-                self._runtime.check_providers()
-            except CircuitOpenError:
-                return RejectReason.BREAKER
-            if self._max_seconds and self._is_crowded():  # another model works, and its runs need workers too
-                return RejectReason.BREAKER
-        now, running = self._clock(), self._runtime.running
-        if self._max_seconds and self._providers.is_throttled():
-            self._throttled_at, self._throttled_runs = now, running
-        seconds = now - self._throttled_at
-        is_full = seconds < RAMP_SECONDS and running >= self._throttled_runs + int(RAMP_RUNS_PER_SECOND * seconds)
-        return RejectReason.RATE_LIMIT if is_full else None
+        if self._providers.is_down() and self._outage_holds_runs():
+            return RejectReason.BREAKER
+        if self._rate_limit_holds_runs(self._providers):
+            return RejectReason.RATE_LIMIT
+        return None
+
+    def _outage_holds_runs(self) -> bool:
+        """Return whether no model works, or another model works but workers are getting scarce for its runs."""
+        try:
+            self._runtime.check_providers()
+        except CircuitOpenError:
+            return True
+        return bool(self._max_seconds) and self._is_crowded()
+
+    def _rate_limit_holds_runs(self, providers: Providers) -> bool:
+        """Return whether a rate limit, or the ramp after one, allows no further run. A limit restarts the ramp."""
+        now = self._clock()
+        running = self._runtime.running
+        if self._max_seconds and providers.is_throttled():
+            self._throttled_at = now
+            self._runs_when_throttled = running
+        seconds_since_throttled = now - self._throttled_at
+        if seconds_since_throttled >= RAMP_SECONDS:
+            return False
+        return running >= self._runs_when_throttled + int(RAMP_RUNS_PER_SECOND * seconds_since_throttled)

@@ -1,4 +1,16 @@
-"""When the held calls of one target are sent. Pure: the caller supplies the time."""
+"""Decides when the held calls to one model are sent again. Pure: the caller supplies the time.
+
+Question: may this call be retried now, without adding to the provider's overload?
+
+A retry costs a *token*, and successful calls earn tokens. Without a token, only an occasional call is sent as a
+*probe*, to find out whether the provider works again.
+
+Invariant: while no call succeeds, the retries beyond each call's free ones are at most the saved tokens and the probes,
+however many calls are held.
+
+Example: 30 calls have used their free retries, and the budget has 10 tokens. The 10 oldest are retried. If they fail,
+one call at a time follows, at intervals that grow to 5 s. When a probe succeeds, all waiting calls get a token.
+"""
 
 from __future__ import annotations
 
@@ -6,23 +18,31 @@ import math
 from dataclasses import dataclass, field
 from typing import Final
 
-MAX_TOKENS, REFILL = 10.0, 0.5
-"""A retry costs one token, and each success adds half of one."""
-FREE_RETRIES, BLIP_SECONDS = 2, 3.0
-"""An SDK would send this many retries after a server error anyway. At first, not even an open breaker delays them."""
+MAX_TOKENS: Final = 10.0
+"""The most tokens that ordinary successes save up. It bounds the burst of retries when an outage begins."""
+REFILL: Final = 0.5
+"""The tokens that one success earns. In the long run, there is thus one paid retry for every two successes."""
+FREE_RETRIES: Final = 2
+"""The retries of each call after a server error that need no token. An SDK would send this many anyway."""
+BLIP_SECONDS: Final = 3.0
+"""For this long after failures begin, not even an open breaker delays the free retries, as an outage can be brief."""
 PROBE_SECONDS: Final = 1.0
-"""Without a token, one call is retried this often. The interval grows while no call succeeds."""
-MAX_PROBE_SECONDS, MAX_THROTTLED_PROBE_SECONDS = 5.0, 10.0
-"""Probes of a rate limit are rarer, because a provider may count refused calls against the limit."""
+"""The shortest time between two probes. The interval grows with the duration of the failures."""
+MAX_PROBE_SECONDS: Final = 5.0
+"""The longest time between two probes in an outage, and so the longest delay before the gate sees a recovery."""
+MAX_THROTTLED_PROBE_SECONDS: Final = 10.0
+"""The same for a rate limit. It is longer, because a provider may count refused calls against the limit."""
 
 
 @dataclass(eq=False, slots=True)
 class Turn:
-    """A call's place among the held calls. `failures` counts its failed attempts."""
+    """A call's place among the held calls."""
 
     arrived_at: float
     due_at: float
+    """The earliest time for its next attempt."""
     failures: int = 0
+    """The number of its failed attempts."""
 
 
 @dataclass(slots=True)
@@ -38,42 +58,63 @@ class RetryBudget:
     is_throttled: bool = False
     _tokens: float = MAX_TOKENS
     _probed_at: float = -math.inf
+    """When the budget last let a call through, with a token or as a probe."""
     _failing_since: float = math.inf
+    """The time of the first failure since the last success, or infinity."""
 
     def succeeded(self, *, ends_outage: bool) -> None:
         """Record a successful attempt. The end of an outage pays for one retry of every held call."""
-        earned = len(self.waiting) if ends_outage else 0
-        self._tokens = max(self._tokens, min(self._tokens + REFILL, MAX_TOKENS), earned)
+        refilled = min(self._tokens + REFILL, MAX_TOKENS)
+        for_held_calls = len(self.waiting) if ends_outage else 0
+        self._tokens = max(self._tokens, refilled, for_held_calls)
         self._failing_since = math.inf
 
     def failed(self, now: float, *, is_throttled: bool) -> None:
         """Record a failed attempt."""
-        self.is_throttled, self._failing_since = is_throttled, min(self._failing_since, now)
+        self.is_throttled = is_throttled
+        self._failing_since = min(self._failing_since, now)
 
     def grants(self, turn: Turn, now: float) -> bool:
-        """Return whether a call may be sent now. The first attempts are free, and older calls go first."""
-        if now < turn.due_at or turn.failures <= (0 if self.is_throttled else FREE_RETRIES):
-            return now >= turn.due_at
-        longest = MAX_THROTTLED_PROBE_SECONDS if self.is_throttled else MAX_PROBE_SECONDS
-        interval = min(max(PROBE_SECONDS, self._probed_at - self._failing_since), longest)
-        places = int(self._tokens) or int(now >= self._probed_at + interval)
-        older = (each.due_at <= now and each.arrived_at < turn.arrived_at for each in self.waiting)
-        if not places or sum(older) >= places:
+        """Return whether a call may be sent now while the breaker is closed, and charge it. Older calls go first."""
+        if now < turn.due_at:
             return False
-        self._tokens, self._probed_at = self._tokens - (self._tokens >= 1), now
+        free_retries = 0 if self.is_throttled else FREE_RETRIES
+        if turn.failures <= free_retries:
+            return True
+        allowed_calls = int(self._tokens)
+        if not allowed_calls:
+            if now < self._probed_at + self._probe_interval_seconds():
+                return False
+            allowed_calls = 1
+        older_due_calls = sum(other.due_at <= now and other.arrived_at < turn.arrived_at for other in self.waiting)
+        if older_due_calls >= allowed_calls:
+            return False
+        if self._tokens >= 1:
+            self._tokens -= 1
+        self._probed_at = now
         return True
 
+    def _probe_interval_seconds(self) -> float:
+        """Return the time for which calls had been failing at the last probe, within bounds. It doubles each time."""
+        longest_seconds = MAX_THROTTLED_PROBE_SECONDS if self.is_throttled else MAX_PROBE_SECONDS
+        return min(max(PROBE_SECONDS, self._probed_at - self._failing_since), longest_seconds)
+
     def probes(self, turn: Turn, now: float, interval_seconds: float) -> bool:
-        """Return whether a call is the next probe of an open breaker.
+        """Return whether a call may be sent now while the breaker is open, and record it as the probe.
 
         The newest of the least tried calls goes first, because the others may fail for a reason of their own.
         """
-        if 0 < turn.failures <= FREE_RETRIES and not self.is_throttled and now < self._failing_since + BLIP_SECONDS:
+        has_free_retry = 0 < turn.failures <= FREE_RETRIES and not self.is_throttled
+        if has_free_retry and now < self._failing_since + BLIP_SECONDS:
             return now >= turn.due_at
         if now < max(turn.due_at, self._probed_at + interval_seconds):
             return False
-        rank = turn.failures, -turn.arrived_at
-        if any(each.due_at <= now and (each.failures, -each.arrived_at) < rank for each in self.waiting):
+        rank = _probe_rank(turn)
+        if any(other.due_at <= now and _probe_rank(other) < rank for other in self.waiting):
             return False
         self._probed_at = now
         return True
+
+
+def _probe_rank(turn: Turn) -> tuple[int, float]:
+    return turn.failures, -turn.arrived_at

@@ -1,8 +1,16 @@
-"""The search for a better pod for a new run that could start here.
+"""Looks for a better pod for a new run, although the run could start in this pod.
 
-That is the scout, or else a less busy peer when this pod has reached `workers.preferredConcurrent`.
+Question: should this run go to a peer before it has waited at all? An *early offer* asks a peer to take it. Two kinds
+of peer are better than this pod:
+
+- The *scout*, which is the one pod that takes more runs than the others, up to `workers.trialConcurrent`.
+- A peer with fewer runs than `workers.preferredConcurrent`, once this pod has reached that number.
 
 Invariant: the run holds a local worker during the search. If no peer takes it, it starts here without queuing.
+
+Example: pods have 8 workers and prefer 4 runs. This pod has 4 runs when a fifth arrives, and a peer last reported 2.
+The gate offers the run to that peer, which accepts only if it still has fewer than 4. If the peer has not replied
+within 0.1 s, the run starts here.
 """
 
 from __future__ import annotations
@@ -22,7 +30,7 @@ from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_runtime import Runtime
 
 SEARCH_SECONDS: Final = 0.1
-"""The longest delay of a run, for all of its offers together."""
+"""The longest delay of a run, for all of its offers together. It is small compared with a run."""
 DECLINED_SECONDS: Final = 1.0
 """How long a peer gets no early offer after it has declined one or has reported enough runs."""
 
@@ -48,19 +56,25 @@ class EarlyOffers:
         self._scout = scout
         self._search_seconds = search_seconds
         self._clock = clock
-        self._open: Counter[Peer] = Counter()
+        self._open_offers: Counter[Peer] = Counter()
         """The offers that await a reply. They count as runs of the peer, so that a burst is spread."""
-        self._late: set[Peer] = set()
-        self._failed_at = -math.inf
+        self._late_peers: set[Peer] = set()
+        """The peers that have not replied in time. They get no further offer until that call has ended."""
+        self._search_failed_at = -math.inf
 
     def hold_worker(self, client: str = "") -> bool:
         """Take a local worker if a new run should be offered first. The caller must then await `search` at once."""
-        workers, running, scout = self._runtime.settings.workers, self._runtime.running, self._scout_id()
-        if scout == self._members.own_id and running < (workers.trial_concurrent or 0):
+        workers = self._runtime.settings.workers
+        running = self._runtime.running
+        scout_id = self._scout_id()
+        is_scout_with_room = scout_id == self._members.own_id and running < (workers.trial_concurrent or 0)
+        if is_scout_with_room:
             return False
-        preferred = workers.preferred_concurrent
-        if self._scout_with_room(scout) is None and (running < preferred or self._best(preferred) is None):
-            return False
+        if self._scout_with_room(scout_id) is None:
+            preferred = workers.preferred_concurrent
+            has_better_peer = running >= preferred and self._least_loaded_peer(preferred) is not None
+            if not has_better_peer:
+                return False
         return self._runtime.reserve_worker(client)
 
     async def search(self, client: str = "", route: str = "") -> Grant | None:
@@ -75,48 +89,53 @@ class EarlyOffers:
                 self._runtime.limiter.release()
 
     async def _ask_peers(self, client: str, route: str) -> Grant | None:
+        """Ask the scout, and then a few of the least loaded peers, until one reserves a worker or time is up."""
         workers = self._runtime.settings.workers
-        preferred, until = workers.preferred_concurrent, self._clock() + self._search_seconds
+        preferred = workers.preferred_concurrent
+        deadline = self._clock() + self._search_seconds
         if (scout := self._scout_with_room(self._scout_id())) is not None:
             terms = Offer(workers.trial_concurrent, client, route=route)
-            if (grant := await self._ask(scout, terms, until, to_scout=True)) is not None:
+            if (grant := await self._ask(scout, terms, deadline, to_scout=True)) is not None:
                 return grant
-            if scout in self._late:
+            if scout in self._late_peers:
                 self._scout.pause(scout.id)
-            if scout in self._late or self._runtime.running <= preferred:  # that number includes the held worker
+                return None
+            has_room_here = self._runtime.running <= preferred  # `running` includes the worker that this run holds
+            if has_room_here:
                 return None
         for _ in range(PEERS_PER_ROUND):
-            if self._clock() >= until or (peer := self._best(preferred)) is None:
+            if self._clock() >= deadline or (peer := self._least_loaded_peer(preferred)) is None:
                 break
-            if (grant := await self._ask(peer, Offer(preferred, client, route=route), until)) is not None:
+            if (grant := await self._ask(peer, Offer(preferred, client, route=route), deadline)) is not None:
                 return grant
-            if peer in self._late:
+            if peer in self._late_peers:
                 break
-        self._failed_at = self._clock()
+        self._search_failed_at = self._clock()
         return None
 
-    async def _ask(self, peer: Peer, terms: Offer, until: float, *, to_scout: bool = False) -> Grant | None:
-        """Make one offer. A peer that has not replied by `until` is late, and its worker is returned."""
-        self._open[peer] += 1
+    async def _ask(self, peer: Peer, terms: Offer, deadline: float, *, to_scout: bool = False) -> Grant | None:
+        """Make one offer. A peer that has not replied by `deadline` is late, and gets its worker back."""
+        self._open_offers[peer] += 1
         # The call is never canceled, because its result shows the health of the peer.
         offer = self._tasks.start(self._offer(peer, terms, to_scout=to_scout))
         try:
-            await asyncio.wait([offer], timeout=until - self._clock())
+            await asyncio.wait([offer], timeout=deadline - self._clock())
         except asyncio.CancelledError:
-            offer.add_done_callback(self._release)
+            offer.add_done_callback(self._release_unused_grant)
             raise
         if offer.done():
             return _grant_of(offer)
-        self._late.add(peer)
-        offer.add_done_callback(self._release)
+        self._late_peers.add(peer)
+        offer.add_done_callback(self._release_unused_grant)
         return None
 
     async def _offer(self, peer: Peer, terms: Offer, *, to_scout: bool) -> Grant | None:
+        """Send an offer, and record the reply, however late it is."""
         try:
             reply = await self._offers.ask(peer, fewer_than=terms.fewer_than, client=terms.client, route=terms.route)
         finally:
-            self._open -= Counter([peer])
-            self._late.discard(peer)
+            self._open_offers -= Counter([peer])  # this also removes an entry that reaches zero
+            self._late_peers.discard(peer)
         if reply is not None and reply.ticket:
             return Grant(peer, reply.ticket, to_scout)
         if to_scout and reply is not None and not reply.accepting:
@@ -125,6 +144,7 @@ class EarlyOffers:
         return None
 
     def _scout_id(self) -> str | None:
+        """Return the ID of the scout's gate, or None if no pod should take more runs than the others now."""
         return None if self._runtime.settings.workers.trial_concurrent is None else self._scout.current()
 
     def _scout_with_room(self, scout: str | None) -> Peer | None:
@@ -132,33 +152,34 @@ class EarlyOffers:
         scout_runs = self._runtime.settings.workers.trial_concurrent
         if scout is None or scout_runs is None or (peer := self._members.with_id(scout)) is None:
             return None
-        if peer.state is not State.READY or peer in self._late or not self._offers.is_healthy(peer):
+        if peer.state is not State.READY or peer in self._late_peers or not self._offers.is_healthy(peer):
             return None
-        has_room = peer.free and peer.runs + self._open[peer] < scout_runs
-        is_due = not self._open[peer] and self._clock() >= peer.reported_at + DECLINED_SECONDS
-        return peer if has_room or is_due else None
+        has_room = peer.free and peer.runs + self._open_offers[peer] < scout_runs
+        # A report of a full scout goes stale, so one offer at a time may test it again.
+        may_ask_again = not self._open_offers[peer] and self._clock() >= peer.reported_at + DECLINED_SECONDS
+        return peer if has_room or may_ask_again else None
 
-    def _release(self, offer: asyncio.Task[Grant | None]) -> None:
+    def _release_unused_grant(self, offer: asyncio.Task[Grant | None]) -> None:
         if (grant := _grant_of(offer)) is not None:
             self._offers.release(grant)
 
-    def _best(self, preferred: int) -> Peer | None:
+    def _least_loaded_peer(self, preferred: int) -> Peer | None:
         """Return the least loaded peer that may have room."""
         now = self._clock()
         # The pause limits the offers to busy peers, whatever the number of peers and runs.
-        may_ask_again = now >= self._failed_at + MAX_PAUSE_SECONDS
+        may_ask_again = now >= self._search_failed_at + MAX_PAUSE_SECONDS
 
         def may_have_room(peer: Peer) -> bool:
-            if peer in self._late or not self._offers.is_healthy(peer):
+            if peer in self._late_peers or not self._offers.is_healthy(peer):
                 return False
-            if peer.free and peer.runs + self._open[peer] < preferred:
+            if peer.free and peer.runs + self._open_offers[peer] < preferred:
                 return True
-            return may_ask_again and now >= peer.reported_at + DECLINED_SECONDS and self._open[peer] < preferred
+            return may_ask_again and now >= peer.reported_at + DECLINED_SECONDS and self._open_offers[peer] < preferred
 
         def load(peer: Peer) -> tuple[float, float]:
             # Among the peers that had no room, the one with the oldest report is the most likely to have some now.
             has_room = peer.free and peer.runs < preferred
-            return (peer.runs if has_room else preferred) + self._open[peer], peer.reported_at
+            return (peer.runs if has_room else preferred) + self._open_offers[peer], peer.reported_at
 
         return min(filter(may_have_room, self._members.ready()), key=load, default=None)
 

@@ -1,7 +1,12 @@
-"""Outlier detection: whether a pod should get the runs of other pods. Pure: the caller supplies the time.
+"""Outlier detection for the shared queue. Pure: the caller supplies the time.
 
-An agent that fails its runs quickly always has a free worker, so it would attract every queued run. Ejection stops only
-the offers. If all pods are ejected, each works alone, as it would without a shared queue.
+Question: should this pod get the runs of other pods? An agent that fails its runs quickly always has a free worker, so
+it would attract every queued run. The gates therefore *eject* such a pod: for a while, they offer it no runs.
+
+Invariant: an ejection stops only the offers. If all pods are ejected, each works alone, as without a shared queue.
+
+Example: three runs in a row fail, which ejects the pod for 10 s. If the next run after that fails too, the pod is
+ejected for 20 s. One success ends an ejection, and resets its duration.
 """
 
 from __future__ import annotations
@@ -12,9 +17,14 @@ from typing import Final
 
 MAX_FAILURES: Final = 3
 """Failed runs in a row that eject a pod. After an ejection, one failure is enough until a run has succeeded."""
-EJECTION_SECONDS, MAX_EJECTION_SECONDS = 10.0, 300.0
-"""Duration of the first ejection. It doubles with each further one."""
-_OVERDUE_FACTOR, _MIN_OVERDUE_SECONDS = 2.0, 2.0
+EJECTION_SECONDS: Final = 10.0
+"""The duration of the first ejection, which doubles with each further one. It is short, as failures can be a blip."""
+MAX_EJECTION_SECONDS: Final = 300.0
+"""The longest ejection. A longer one would fail fewer runs, but leave a repaired pod unused for longer."""
+_OVERDUE_FACTOR: Final = 2.0
+"""A run without a response is overdue after this multiple of the longest recent run. The pod may then be hanging."""
+_MIN_OVERDUE_SECONDS: Final = 2.0
+"""No run is overdue sooner than this, so that a short delay does not count against a service with very short runs."""
 
 
 def is_success(status: int) -> bool | None:
@@ -32,15 +42,19 @@ class Health:
 
     unanswered: list[float] = field(default_factory=list)
     _failures: int = 0
+    """The number of failed runs since the last success."""
     _ejection_seconds: float = EJECTION_SECONDS
+    """The duration of the next ejection."""
     _ejected_until: float = -math.inf
     _succeeded_at: float = -math.inf
 
     def record(self, *, succeeded: bool, now: float) -> bool:
         """Record the result of a run, and return whether it has ejected the pod."""
         if succeeded:
-            self._failures, self._succeeded_at = 0, now
-            self._ejection_seconds, self._ejected_until = EJECTION_SECONDS, -math.inf
+            self._failures = 0
+            self._succeeded_at = now
+            self._ejection_seconds = EJECTION_SECONDS
+            self._ejected_until = -math.inf
             return False
         self._failures += 1
         if self._failures < MAX_FAILURES or now < self._ejected_until:
@@ -54,6 +68,12 @@ class Health:
         self._succeeded_at = now
 
     def takes_runs(self, now: float, longest_run_seconds: float = math.inf) -> bool:
-        """Return whether the pod is not ejected, and has answered a run since any that is overdue."""
-        overdue_at = now - max(_OVERDUE_FACTOR * longest_run_seconds, _MIN_OVERDUE_SECONDS)
-        return now >= self._ejected_until and not any(self._succeeded_at < at < overdue_at for at in self.unanswered)
+        """Return whether the pod is neither ejected nor hanging.
+
+        It counts as hanging if a run is overdue, and the pod has answered no other run since it got that one.
+        """
+        if now < self._ejected_until:
+            return False
+        overdue_if_sent_before = now - max(_OVERDUE_FACTOR * longest_run_seconds, _MIN_OVERDUE_SECONDS)
+        seems_to_hang = any(self._succeeded_at < sent_at < overdue_if_sent_before for sent_at in self.unanswered)
+        return not seems_to_hang

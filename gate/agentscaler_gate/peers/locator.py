@@ -1,7 +1,14 @@
-"""The search for the pod that owns a session, and the choice of a pod for a new one.
+"""Finds the pod that owns a session, and chooses a pod for a new session.
 
-Invariant: a session is treated as unowned only after every ready peer has denied it, and no peer is in doubt.
-All gates then choose the same pod for it, so concurrent first requests meet.
+Question: which pod must get this request? No gate has a list of all sessions, so a gate asks its peers, and remembers
+the answer. A peer is *in doubt* if it cannot be asked but may still own sessions, for example while its gate restarts.
+
+Invariant: a session is treated as unowned only after every ready peer has denied it, and no peer is in doubt. If the
+client has chosen the session's ID, all gates then choose the same pod for it, so concurrent first requests meet.
+
+Example: gate A gets a request of a session that it does not know. Peer B denies owning it, and peer C is restarting, so
+the request waits. If C is back after 5 s and owns the session, the request goes there. If C is still in doubt after
+20 s, the client gets status 503.
 """
 
 from __future__ import annotations
@@ -22,10 +29,15 @@ from agentscaler_gate.peers.tasks import Tasks
 HOLD_SECONDS: Final = 20.0
 """How long requests wait for a peer in doubt. It outlasts the doubt about a peer that refuses connections."""
 _MAX_REMEMBERED: Final = 10_000
+"""The most sessions whose owner the gate remembers. Forgetting one only costs another search."""
 _MAX_CALLS: Final = 32
+"""The most calls to peers in progress for all searches together, because each search asks every peer."""
 _POLL_SECONDS: Final = 0.1
+"""How often a waiting request checks whether a peer is still in doubt."""
 _NEW_SESSION_PEERS: Final = 3
+"""The number of peers that a full pod asks to take a new session, so that the cost does not grow with the group."""
 _NEW_SESSION_SECONDS: Final = 0.25
+"""How long a full pod waits for their replies. The client's request waits too, so this is short."""
 
 
 class OwnerSilentError(Exception):
@@ -34,7 +46,7 @@ class OwnerSilentError(Exception):
 
 def place(session: Session, gates: Iterable[str]) -> str:
     """Choose one of the gate IDs by rendezvous hashing. Gates with slightly different lists mostly agree."""
-    return max(gates, key=lambda each: digest(each + session), default="")
+    return max(gates, key=lambda gate: digest(gate + session), default="")
 
 
 class Locator:
@@ -49,7 +61,8 @@ class Locator:
         self._tasks = tasks
         self._accepting = accepting
         self._owners: OrderedDict[Session, str] = OrderedDict()
-        self._calls = asyncio.Semaphore(_MAX_CALLS)
+        """The ID of the gate that owns each session, least recently used first."""
+        self._call_slots = asyncio.Semaphore(_MAX_CALLS)
 
     def remember(self, session: Session, peer: Peer) -> None:
         """Record the owner of a session."""
@@ -65,38 +78,52 @@ class Locator:
             OwnerSilentError: A peer that may own the session has not responded for as long as a request waits.
         """
         replies: dict[Peer, Reply] = {}
-        until = time.monotonic() + HOLD_SECONDS
+        deadline = time.monotonic() + HOLD_SECONDS
+        # Each pass takes one step. Other requests and replies can change the state at every `await`, so the next pass
+        # checks everything again.
         while not self._sessions.owns(session):
             now = time.monotonic()
             owner = self._members.with_id(self._owners.get(session, ""))
             if owner is not None and owner.state is State.READY:
                 self._owners.move_to_end(session)
                 return owner
-            if now >= until:
+            if now >= deadline:
                 raise OwnerSilentError
             if owner is not None and owner.in_doubt(now):
                 await asyncio.sleep(_POLL_SECONDS)
-            elif unasked := [each for each in self._members.ready() if each not in replies]:
-                await self._ask(unasked, session, replies, enough=_confirms)
-                for peer in [peer for peer, reply in replies.items() if _confirms(reply)]:
-                    self.remember(session, peer)
-            elif self._members.complete and (earlier := self._earlier_owners(session, replies)):
-                return self._choose(session, earlier)
-            elif (
-                session.kind != SessionType.HANDLE and self._in_doubt()
-            ):  # no pod claims a handle, so none needs to wait
-                await self._wait_for_news(until)
-                replies.clear()
+            elif unasked := [peer for peer in self._members.ready() if peer not in replies]:
+                await self._ask_for_owner(unasked, session, replies)
+            elif self._members.complete and (earlier_owners := self._owners_before_restart(session, replies)):
+                return self._choose(session, earlier_owners)
+            elif self._must_wait_for_doubtful_peers(session):
+                await self._wait_until_a_doubt_ends(deadline)
+                replies.clear()  # a peer may have taken the session meanwhile
             else:
-                return self._unowned(session, replies)
+                return self._place_unowned(session, replies)
         return None
+
+    async def _ask_for_owner(self, peers: list[Peer], session: Session, replies: dict[Peer, Reply]) -> None:
+        """Add the peers' replies to `replies`, and remember a peer that confirms that it owns the session."""
+        await self._ask(peers, session, replies, enough=_confirms_ownership)
+        for peer, reply in replies.items():
+            if _confirms_ownership(reply):
+                self.remember(session, peer)
+
+    def _must_wait_for_doubtful_peers(self, session: Session) -> bool:
+        # The wait keeps a session from getting a second owner. No pod claims an unknown handle, such as a job's ID.
+        return session.kind != SessionType.HANDLE and bool(self._peers_in_doubt())
 
     async def better_pod(self) -> Peer | None:
         """Return a peer for a session that the agent has yet to create, when this pod is full or cannot take it."""
-        ready = [each for each in self._members.ready() if each.health.takes_runs(time.monotonic())]
+        healthy = [peer for peer in self._members.ready() if peer.health.takes_runs(time.monotonic())]
         # A pod that is only full can keep the session. One that is about to stop would lose it, so it looks longer.
-        count, seconds = (_NEW_SESSION_PEERS, _NEW_SESSION_SECONDS) if self._accepting() else (len(ready), CALL_SECONDS)
-        sampled = random.sample(ready, min(len(ready), count))
+        if self._accepting():
+            peers_to_ask = min(len(healthy), _NEW_SESSION_PEERS)
+            seconds = _NEW_SESSION_SECONDS
+        else:
+            peers_to_ask = len(healthy)
+            seconds = CALL_SECONDS
+        sampled = random.sample(healthy, peers_to_ask)
         replies: dict[Peer, Reply] = {}
         await self._ask(sampled, "", replies, enough=lambda reply: reply.free, seconds=seconds)
         usable = [peer for peer, reply in replies.items() if reply.free]
@@ -104,7 +131,8 @@ class Locator:
             usable = [peer for peer, reply in replies.items() if reply.accepting]
         return random.choice(usable) if usable else None  # noqa: S311 (it only spreads load)
 
-    def _unowned(self, session: Session, replies: dict[Peer, Reply]) -> Peer | None:
+    def _place_unowned(self, session: Session, replies: dict[Peer, Reply]) -> Peer | None:
+        """Choose the pod for a session that no pod owns. Only a session with a custom header can begin this way."""
         self._owners.pop(session, None)
         if session.kind != SessionType.CUSTOM:
             return None  # the agent's own 404 tells the client to start a new session
@@ -112,25 +140,27 @@ class Locator:
         gates |= {peer.id: peer for peer, reply in replies.items() if reply.accepting and peer.state is State.READY}
         return self._choose(session, gates)
 
-    def _earlier_owners(self, session: Session, replies: dict[Peer, Reply]) -> dict[str, Peer | None]:
+    def _owners_before_restart(self, session: Session, replies: dict[Peer, Reply]) -> dict[str, Peer | None]:
+        """Return the gates that know the session only from before their restart, by ID. None stands for this gate."""
         gates: dict[str, Peer | None] = {self._members.own_id: None} if self._sessions.is_unconfirmed(session) else {}
         return gates | {peer.id: peer for peer, reply in replies.items() if reply.owns and peer.state is State.READY}
 
     def _choose(self, session: Session, gates: dict[str, Peer | None]) -> Peer | None:
+        """Return the gate that every other gate would also choose among these, or None for this gate."""
         chosen = gates.get(place(session, gates))
         if chosen is not None:
             self.remember(session, chosen)
         return chosen
 
-    def _in_doubt(self) -> set[Peer | None]:
+    def _peers_in_doubt(self) -> set[Peer | None]:
         """Return the peers in doubt. None stands for those that this gate has yet to meet."""
         now = time.monotonic()
-        peers: set[Peer | None] = {each for each in self._members if each.in_doubt(now)}
+        peers: set[Peer | None] = {peer for peer in self._members if peer.in_doubt(now)}
         return peers if self._members.complete else peers | {None}
 
-    async def _wait_for_news(self, until: float) -> None:
-        before = self._in_doubt()
-        while self._in_doubt() >= before and time.monotonic() < until:  # noqa: ASYNC110 (doubt also ends with time)
+    async def _wait_until_a_doubt_ends(self, deadline: float) -> None:
+        before = self._peers_in_doubt()
+        while self._peers_in_doubt().issuperset(before) and time.monotonic() < deadline:  # noqa: ASYNC110 (doubt also ends with time)
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _ask(
@@ -143,29 +173,28 @@ class Locator:
         seconds: float | None = None,
     ) -> None:
         """Add the peers' replies to `replies`, until one is enough or all calls have ended."""
-        wanted = True
+        is_still_needed = True
 
         async def ask(peer: Peer) -> bool:
-            async with self._calls:
-                if (
-                    wanted
-                    and peer.state is State.READY
-                    and (reply := await self._link.call(peer, Call.LOCATE, subject))
-                ):
-                    replies[peer] = reply
-                    return enough(reply)
-            return False
+            async with self._call_slots:
+                if not is_still_needed or peer.state is not State.READY:
+                    return False
+                reply = await self._link.call(peer, Call.LOCATE, subject)
+                if reply is None:
+                    return False
+                replies[peer] = reply
+                return enough(reply)
 
         # Calls in progress are not canceled: their results show the health of the peers, and keep connections open.
         try:
-            for each in asyncio.as_completed([self._tasks.start(ask(peer)) for peer in peers], timeout=seconds):
-                if await each:
+            for call in asyncio.as_completed([self._tasks.start(ask(peer)) for peer in peers], timeout=seconds):
+                if await call:
                     return
         except TimeoutError:
             return
         finally:
-            wanted = False
+            is_still_needed = False
 
 
-def _confirms(reply: Reply) -> bool:
+def _confirms_ownership(reply: Reply) -> bool:
     return reply.owns and not reply.unconfirmed

@@ -1,8 +1,15 @@
-"""The peers of a gate and their health. Pure: the caller supplies the time.
+"""The peers of a gate, and the state of each. Pure: the caller supplies the time.
+
+Question: which gates can this gate work with now, and which may still own sessions although they do not respond?
+
+The *list* is the addresses that `--peers` resolves to. The gate sends a *hello* to each, and learns its ID from the
+reply. A peer that is not ready but may own sessions is *in doubt*, and requests of unknown sessions wait for it.
 
 Invariant: a peer is ready only if its last response showed that both gates list each other. Only ready peers get
-offers, and only IDs that were learned at a listed address are trusted. A peer that is not ready but may own sessions is
-*in doubt*, for a bounded time.
+offers, and only IDs that were learned at a listed address are trusted. A peer stays in doubt for a bounded time.
+
+Example: a call to a ready peer times out. The peer becomes unreachable, and is in doubt for 60 s. Hellos follow after
+pauses of 0.1, 0.2, 0.4 s and so on, up to 5 s. If the peer had refused the connection, the doubt would last 15 s.
 """
 
 from __future__ import annotations
@@ -20,22 +27,31 @@ from agentscaler_gate.transport.address import Address
 UNLISTED_SECONDS: Final = 60.0
 """How long a healthy peer is kept after DNS last returned it. DNS servers cache different answers for up to 30 s."""
 LOST_SECONDS: Final = 60.0
-"""How long a silent peer stays in doubt."""
+"""How long a silent peer stays in doubt. More would protect its sessions longer, and delay new ones longer."""
 RESTART_SECONDS: Final = 15.0
-"""The same for a peer that refuses connections or has left DNS. The kubelet restarts a container within this time."""
+"""How long a peer that refuses connections or has left DNS stays in doubt.
+
+The kubelet restarts a container within this time.
+"""
 _FIRST_RETRY_SECONDS: Final = 0.1
+"""The pause before the first hello to a peer that is not ready. It doubles with each failure."""
 _MAX_RETRY_SECONDS: Final = 5.0
+"""The longest such pause. It bounds how long a recovered peer goes unnoticed."""
 _INCOMPATIBLE_RETRY_SECONDS: Final = 30.0
-"""Longer, because each hello to an older gate reaches its agent."""
+"""The longest pause for an incompatible peer. It is longer, because each hello to an older gate reaches its agent."""
+_MAX_DOUBLINGS: Final = 10
+"""Bounds the exponent of the pause. Every pause has reached its maximum before that."""
 
 
 class State(StrEnum):
     """The `state` label of `agent_peers`."""
 
     PENDING = "pending"
+    """It has not replied yet, or does not list this gate yet."""
     READY = "ready"
     UNREACHABLE = "unreachable"
     INCOMPATIBLE = "incompatible"
+    """Its response is not from a gate that shares its queue."""
 
 
 class Failure(Enum):
@@ -88,7 +104,7 @@ class Peer:
     reported_at: float = -math.inf
 
     def check_soon(self) -> None:
-        """Bring the next hello forward. Anyone can cause this, so hellos keep a minimum distance."""
+        """Bring the next hello forward. Any client can cause this, so hellos stay a minimum time apart."""
         self.check_at = min(self.check_at, self.checked_at + _FIRST_RETRY_SECONDS)
 
     def in_doubt(self, now: float) -> bool:
@@ -107,7 +123,7 @@ class Members:
         self.own_id = own_id
         self.complete = False
         self._peers: dict[Address, Peer] = {}
-        self._own: set[Address] = set()
+        self._own_addresses: set[Address] = set()
 
     def __iter__(self) -> Iterator[Peer]:
         return iter(list(self._peers.values()))
@@ -115,11 +131,11 @@ class Members:
     @property
     def has_own_address(self) -> bool:
         """Whether the list has contained this gate, which shows that it is not older than the pod."""
-        return bool(self._own)
+        return bool(self._own_addresses)
 
     def ready(self) -> list[Peer]:
         """Return the peers that share with this gate."""
-        return [each for each in self._peers.values() if each.state is State.READY]
+        return [peer for peer in self._peers.values() if peer.state is State.READY]
 
     def at(self, address: Address) -> Peer | None:
         """Return the peer at an address."""
@@ -127,14 +143,16 @@ class Members:
 
     def with_id(self, gate: str) -> Peer | None:
         """Return the peer with an ID."""
-        return next((each for each in self._peers.values() if gate and each.id == gate), None)
+        return next((peer for peer in self._peers.values() if gate and peer.id == gate), None)
 
     def add(self, address: Address, now: float) -> None:
         """Record that an address belongs to the group."""
-        if address not in self._own:
+        if address not in self._own_addresses:
+            # A peer that was there before this gate may own sessions, so it is in doubt until it replies.
             doubt_until = -math.inf if self.complete else now + LOST_SECONDS
             peer = self._peers.setdefault(address, Peer(address, now, doubt_until=doubt_until))
-            peer.listed, peer.listed_at = True, now
+            peer.listed = True
+            peer.listed_at = now
 
     def replace(self, addresses: Collection[Address], now: float) -> None:
         """Apply a complete list. A peer that is missing from it stays for a while if it still responds."""
@@ -143,61 +161,87 @@ class Members:
         for peer in self:
             if peer.address in addresses:
                 peer.in_list = True
-                continue
-            if peer.listed:
-                peer.listed = False
-                peer.check_soon()
-            gone = peer.state in {State.UNREACHABLE, State.INCOMPATIBLE}
-            if gone:
-                peer.doubt_until = min(peer.doubt_until, now + RESTART_SECONDS)
-            if (gone and not peer.in_doubt(now)) or now - peer.listed_at > UNLISTED_SECONDS:
-                self._remove(peer)
+            else:
+                self._handle_unlisted(peer, now)
+
+    def _handle_unlisted(self, peer: Peer, now: float) -> None:
+        """Check a peer that the latest list lacks, and remove it once it cannot own sessions or is long unlisted."""
+        if peer.listed:
+            peer.listed = False
+            peer.check_soon()
+        is_gone = peer.state in {State.UNREACHABLE, State.INCOMPATIBLE}
+        if is_gone:
+            peer.doubt_until = min(peer.doubt_until, now + RESTART_SECONDS)
+        is_long_unlisted = now - peer.listed_at > UNLISTED_SECONDS
+        if (is_gone and not peer.in_doubt(now)) or is_long_unlisted:
+            self._remove(peer)
 
     def record(self, peer: Peer, result: Reply | Failure, now: float) -> None:
         """Update a peer with the result of a call."""
-        if self._peers.get(peer.address) is not peer:
+        if self._peers.get(peer.address) is not peer:  # it was removed during the call
             return
         if peer.state is State.READY:
             peer.doubt_until = now + LOST_SECONDS  # unless the result shows that it is still ready
         if isinstance(result, Failure):
-            _failed(peer, result, now)
+            _record_failure(peer, result, now)
         elif result.id == self.own_id:
-            self._own.add(peer.address)
+            self._own_addresses.add(peer.address)
             self._remove(peer)
-        elif not peer.listed and peer.id not in {"", result.id} and (peer.leaving or peer.in_list):
-            self._remove(peer)  # the address now belongs to another pod
+        elif _address_was_reused(peer, result):
+            self._remove(peer)
         elif result.knows_sender:
-            _note_load(peer, result, now)
-            peer.id, peer.state, peer.doubt_until, peer.failures = result.id, State.READY, -math.inf, 0
-            peer.check_at, peer.leaving = math.inf, result.leaving
+            _record_ready(peer, result, now)
         else:
             if peer.in_doubt(now) and peer.state is State.UNREACHABLE:  # it has restarted, and waits for DNS
                 peer.doubt_until = now + LOST_SECONDS
             peer.id = result.id
-            _retry(peer, State.PENDING, now)
+            _schedule_retry(peer, State.PENDING, now)
 
     def _remove(self, peer: Peer) -> None:
-        peer.state, peer.doubt_until = State.UNREACHABLE, -math.inf  # for requests that still refer to it
+        # Requests in progress can still refer to the peer.
+        peer.state = State.UNREACHABLE
+        peer.doubt_until = -math.inf
         del self._peers[peer.address]
 
 
-def _failed(peer: Peer, failure: Failure, now: float) -> None:
+def _record_failure(peer: Peer, failure: Failure, now: float) -> None:
     if failure is Failure.FOREIGN:
         peer.id = ""
     if failure is not Failure.SILENT:  # a gate that has never responded is starting, not restarting
         peer.doubt_until = min(peer.doubt_until, now + RESTART_SECONDS) if peer.id else -math.inf
-    _retry(peer, State.INCOMPATIBLE if failure is Failure.FOREIGN else State.UNREACHABLE, now)
+    _schedule_retry(peer, State.INCOMPATIBLE if failure is Failure.FOREIGN else State.UNREACHABLE, now)
 
 
-def _note_load(peer: Peer, reply: Reply, now: float) -> None:
+def _address_was_reused(peer: Peer, reply: Reply) -> bool:
+    """Return whether another pod now has the address of a peer that has left the group."""
+    has_new_id = peer.id not in {"", reply.id}
+    has_left_group = not peer.listed and (peer.leaving or peer.in_list)
+    return has_new_id and has_left_group
+
+
+def _record_ready(peer: Peer, reply: Reply, now: float) -> None:
     if reply.runs is not None:
-        peer.runs, peer.free, peer.reported_at = reply.runs, reply.free, now
+        peer.runs = reply.runs
+        peer.free = reply.free
+        peer.reported_at = now
+    peer.id = reply.id
+    peer.state = State.READY
+    peer.doubt_until = -math.inf
+    peer.failures = 0
+    peer.check_at = math.inf
+    peer.leaving = reply.leaving
 
 
-def _retry(peer: Peer, state: State, now: float) -> None:
+def _schedule_retry(peer: Peer, state: State, now: float) -> None:
+    """Put a peer into a state other than ready, and schedule its next hello with exponential backoff."""
     if state is not peer.state:
         peer.failures = 0
-    longest = _INCOMPATIBLE_RETRY_SECONDS if state is State.INCOMPATIBLE else _MAX_RETRY_SECONDS
-    first = _MAX_RETRY_SECONDS if state is State.INCOMPATIBLE else _FIRST_RETRY_SECONDS
-    peer.state, peer.check_at = state, now + min(longest, first * 2 ** min(peer.failures, 10))
+    if state is State.INCOMPATIBLE:
+        first_seconds = _MAX_RETRY_SECONDS
+        longest_seconds = _INCOMPATIBLE_RETRY_SECONDS
+    else:
+        first_seconds = _FIRST_RETRY_SECONDS
+        longest_seconds = _MAX_RETRY_SECONDS
+    peer.state = state
+    peer.check_at = now + min(longest_seconds, first_seconds * 2 ** min(peer.failures, _MAX_DOUBLINGS))
     peer.failures += 1

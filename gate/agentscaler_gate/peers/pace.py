@@ -1,7 +1,14 @@
 """Finds a broken agent whose responses look like successes, by how soon it ends its runs. No I/O.
 
-Each offer says how long runs of its route take in the sender's pod. A pod that has ended its last few runs of that
-route far sooner declines. It still takes a rare trial, and one run of the usual length clears it.
+Question: may this pod take a peer's run, or does it only have free workers because its agent does no real work?
+
+Each offer of a run says how long runs of that route usually take in the sender's pod. A pod that has ended its last few
+runs of the route far sooner declines the offer.
+
+Invariant: a suspected pod still takes an occasional run as a *trial*, and one run that lasts long enough clears it.
+
+Example: a route takes 600 s at the sender, and its last three runs here took 0.2, 0.2 and 6 s. All are below 10 s, so
+this pod takes trials at 0, 10, 30 and 70 s, and declines the offers in between.
 """
 
 from __future__ import annotations
@@ -20,20 +27,28 @@ from cachetools import LRUCache
 from agentscaler_gate.peers.health import EJECTION_SECONDS, MAX_EJECTION_SECONDS, MAX_FAILURES
 from agentscaler_runtime.kinds import QUICK_SECONDS, SAMPLES
 
-_EARLY_SHARE, _MAX_EARLY_SECONDS = 0.25, 10.0
-"""A run has ended early within this share of the usual time. The maximum covers the retries of a provider's SDK."""
+_EARLY_SHARE: Final = 0.25
+"""A run has ended early if it took less than this share of the usual time. A higher share would suspect sound pods."""
+_MAX_EARLY_SECONDS: Final = 10.0
+"""A run that lasts this long has never ended early. A failing run ends sooner, even after the retries of an SDK."""
 _MAX_ROUTES: Final = 256
+"""The most routes that are remembered. Clients choose the paths, so the table needs a bound."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class _Route:
-    seconds: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES))
-    starts: list[float] = field(default_factory=list)
-    """Of the runs in flight, oldest first."""
+class _RouteHistory:
+    """The runs of one route in this pod."""
+
+    durations: deque[float] = field(default_factory=lambda: deque(maxlen=SAMPLES))
+    """The seconds that the latest runs took, oldest first."""
+    open_starts: list[float] = field(default_factory=list)
+    """The start times of the runs in flight, oldest first."""
     trial_at: float = -math.inf
+    """When the pod last accepted a trial."""
     pause_seconds: float = 0.0
+    """The time from that trial to the next one. It is 0 while the pod is not suspected."""
 
 
 class Pace:
@@ -41,47 +56,67 @@ class Pace:
 
     def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
         self._clock = clock
-        self._routes: LRUCache[str, _Route] = LRUCache(_MAX_ROUTES)
+        self._routes: LRUCache[str, _RouteHistory] = LRUCache(_MAX_ROUTES)
 
     def started(self, route: str) -> Callable[[bool], None]:
-        """Note the start of a run. At its end, call the result with whether the agent has responded."""
-        runs, started_at = self._routes.setdefault(_key(route), _Route()), self._clock()
-        runs.starts.append(started_at)
+        """Record the start of a run. At its end, call the result with whether the agent has responded."""
+        history = self._routes.setdefault(_key(route), _RouteHistory())
+        started_at = self._clock()
+        history.open_starts.append(started_at)
 
         def ended(has_responded: bool) -> None:
-            runs.starts.remove(started_at)
+            history.open_starts.remove(started_at)
             if has_responded:
-                runs.seconds.append(self._clock() - started_at)
+                history.durations.append(self._clock() - started_at)
 
         return ended
 
     def usual(self, route: str) -> str:
-        """Describe the median run of a route for `admits`. Until enough have ended, open ones count as long."""
-        runs = self._routes.get(key := _key(route)) or _Route()
-        seconds = sorted([*runs.seconds, *[math.inf] * len(runs.starts)][:SAMPLES])
-        return f"{key};{seconds[len(seconds) // 2]:.3f}" if seconds else ""
+        """Return a route's median duration as `KEY;SECONDS`, for a peer's `admits`. It is empty without any run.
+
+        Until enough runs have ended, those in flight count as infinitely long. Quick failures end first, and would
+        otherwise set the median of a new pod.
+        """
+        key = _key(route)
+        history = self._routes.get(key) or _RouteHistory()
+        open_durations = [math.inf] * len(history.open_starts)
+        durations = sorted([*history.durations, *open_durations][:SAMPLES])
+        if not durations:
+            return ""
+        median_seconds = durations[len(durations) // 2]
+        return f"{key};{median_seconds:.3f}"
 
     def admits(self, usual: str) -> bool:
-        """Return whether this pod may take the run that a peer offers. Older gates describe none."""
+        """Return whether this pod may take a run, given the sender's result of `usual`. Older gates send none."""
         key, _, number = usual.partition(";")
         try:
-            runs, usual_seconds, now = self._routes[key], float(number), self._clock()
+            history = self._routes[key]
+            usual_seconds = float(number)
         except (KeyError, ValueError):
             return True
-        if usual_seconds < QUICK_SECONDS or len(runs.seconds) < MAX_FAILURES:
+        now = self._clock()
+        if usual_seconds < QUICK_SECONDS or len(history.durations) < MAX_FAILURES:
+            return True  # there is too little to compare
+        latest_durations = list(history.durations)[-MAX_FAILURES:]
+        oldest_open_seconds = now - next(iter(history.open_starts), now)
+        early_below_seconds = min(_EARLY_SHARE * usual_seconds, _MAX_EARLY_SECONDS)
+        if max(*latest_durations, oldest_open_seconds) >= early_below_seconds:
+            history.pause_seconds = 0.0
             return True
-        longest = max(*list(runs.seconds)[-MAX_FAILURES:], now - next(iter(runs.starts), now))
-        if longest >= min(_EARLY_SHARE * usual_seconds, _MAX_EARLY_SECONDS):
-            runs.pause_seconds = 0.0
-            return True
-        if now < runs.trial_at + runs.pause_seconds:
-            return False
-        if runs.pause_seconds:
-            log.warning(
-                "Runs end far sooner here than in other pods, so this pod takes few of theirs. Check the agent."
-            )
-        runs.trial_at, runs.pause_seconds = now, min(2 * runs.pause_seconds or EJECTION_SECONDS, MAX_EJECTION_SECONDS)
-        return True
+        return _take_trial_if_due(history, now)
+
+
+def _take_trial_if_due(history: _RouteHistory, now: float) -> bool:
+    """Return whether a suspected pod takes a run now. If it does, double the pause before the next one."""
+    if now < history.trial_at + history.pause_seconds:
+        return False
+    if history.pause_seconds:  # an earlier trial has not cleared the pod
+        log.warning("Runs end far sooner here than in other pods, so this pod takes few of theirs. Check the agent.")
+        history.pause_seconds = min(2 * history.pause_seconds, MAX_EJECTION_SECONDS)
+    else:
+        history.pause_seconds = EJECTION_SECONDS
+    history.trial_at = now
+    return True
 
 
 def _key(route: str) -> str:

@@ -1,4 +1,15 @@
-"""An estimate of the runs that an agent executes outside of any request, from their provider calls. No I/O."""
+"""Estimates the runs that an agent executes outside of any request, from their provider calls. No I/O.
+
+Question: how many runs is the agent working on that hold no worker, such as jobs that it has answered with 202?
+
+The gate cannot see which run makes a call. A call is *explained* while any run request that reached the agent before
+it is still open. The estimate is the recent peak of the unexplained calls in flight.
+
+Invariant: an agent that works only within its requests reports zero, however many calls a run makes in parallel.
+
+Example: a run starts three calls, and the estimate is 0. The agent responds with 202 while the calls continue, and the
+estimate becomes 3. It returns to 0 when the calls have been over for 15 s.
+"""
 
 from __future__ import annotations
 
@@ -12,14 +23,11 @@ from typing import Final
 from prometheus_client import CollectorRegistry, Gauge
 
 PEAK_SECONDS: Final = 15.0
-"""A run pauses between its calls, so the most calls within this time are closer to the runs than the current calls."""
+"""The window of the peak. A run pauses between its calls, so the current number of calls would miss some runs."""
 
 
 class BackgroundRuns:
     """Counts the provider calls that no run request explains.
-
-    A call may belong to any run that reached the agent before it. It counts only when all of those have responded, so
-    an agent that works within its requests reports zero, however many calls a run makes in parallel.
 
     Args:
         running: Returns the number of runs in flight. An idle WebSocket is an open request, but not a run in flight.
@@ -29,11 +37,14 @@ class BackgroundRuns:
     def __init__(self, running: Callable[[], int], clock: Callable[[], float]) -> None:
         self._running = running
         self._clock = clock
-        self._order = count()
-        self._runs: dict[object, int] = {}
-        self._calls: dict[int, None] = {}
+        self._sequence = count()
+        """Numbers runs and calls together, in the order in which they start."""
+        self._run_numbers: dict[object, int] = {}
+        """The open run requests that have reached the agent, oldest first."""
+        self._call_numbers: dict[int, None] = {}
+        """The calls in flight, as an ordered set with the oldest first."""
         self._peaks: deque[tuple[float, int]] = deque()
-        """Times and counts, with rising times and falling counts."""
+        """Past counts with their times, each higher than all later ones. The first is the maximum of the window."""
 
     def export(self, registry: CollectorRegistry) -> None:
         """Export the estimate."""
@@ -45,26 +56,28 @@ class BackgroundRuns:
 
     def run_started(self, run: object) -> None:
         """Record that a run request has reached the agent."""
-        self._runs[run] = next(self._order)
+        self._run_numbers[run] = next(self._sequence)
 
     def run_ended(self, run: object) -> None:
         """Record the end of a request, which need not have started."""
-        self._runs.pop(run, None)
+        self._run_numbers.pop(run, None)
 
     @contextmanager
     def call(self) -> Iterator[None]:
         """Track a provider call for the duration of the context."""
-        number = next(self._order)
-        self._calls[number] = None
+        number = next(self._sequence)
+        self._call_numbers[number] = None
         try:
             yield
         finally:
             self.estimate()  # the count falls only here, so no peak is missed
-            del self._calls[number]
+            del self._call_numbers[number]
 
     def estimate(self) -> int:
         """Return the most unexplained calls that were in flight at once in the last `PEAK_SECONDS`."""
-        now, current, peaks = self._clock(), self._unexplained_calls(), self._peaks
+        now = self._clock()
+        current = self._unexplained_calls()
+        peaks = self._peaks
         while peaks and peaks[-1][1] <= current:
             peaks.pop()
         peaks.append((now, current))
@@ -73,7 +86,8 @@ class BackgroundRuns:
         return peaks[0][1]
 
     def _unexplained_calls(self) -> int:
+        """Count the calls in flight that are older than every open run request."""
         if not self._running():
-            return len(self._calls)
-        oldest_run = next(iter(self._runs.values()), math.inf)
-        return sum(1 for _ in takewhile(lambda number: number < oldest_run, self._calls))
+            return len(self._call_numbers)
+        oldest_run = next(iter(self._run_numbers.values()), math.inf)
+        return sum(1 for _ in takewhile(lambda number: number < oldest_run, self._call_numbers))

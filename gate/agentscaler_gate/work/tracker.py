@@ -1,4 +1,18 @@
-"""The work of an agent that is not an open run request. A drain waits for it too."""
+"""Tracks the agent's work beyond the runs that hold a worker.
+
+Question: may a drain stop the agent now? That needs more than idle workers. `Work` counts three other kinds of work:
+
+- Open requests that still expect a result, such as a download or an active stream.
+- *Assumed* work, whose end the gate may never see, such as a job that was answered with 202. It expires after a time.
+- Provider calls while no run is in flight.
+
+`Work` also records when each run reached the agent and when its client left. The egress proxy uses that to stop holding
+the calls of runs whose result no client will get.
+
+Invariant: assumed work always has an end time, so it cannot block a drain for ever.
+
+Example: at 0 s the agent answers a run with 202 and no job ID. `pending` returns 1 until 60 s, and then 0.
+"""
 
 from __future__ import annotations
 
@@ -20,15 +34,19 @@ from agentscaler_gate.work.patience import Patience
 from agentscaler_runtime.socket_activity import MessageActivity
 
 UNSEEN_SECONDS: Final = 60.0
-"""How long work is assumed to continue when the gate cannot see its end."""
+"""How long work is assumed to continue when the gate cannot see its end. More would slow every such drain."""
 QUIET_SECONDS: Final = 15.0
-"""How long work is assumed to continue after its last event, message or provider call."""
+"""How long work is assumed to continue after its last event, message or provider call. It bridges short pauses."""
 _BACKGROUND_AGENT_SECONDS: Final = 600.0
 """How long after a sign of background work the agent's provider calls are attributed to such work."""
 _MAX_ASSUMED: Final = 1_000
+"""The most jobs that are tracked, which bounds the memory. Beyond it, the gate forgets the oldest."""
 _RECENT_RUNS: Final = 100
+"""The number of completed runs, and of abandoned ones, that the gate remembers."""
 _RUN_TIME_MARGIN: Final = 1.5
+"""The factor on a measured run duration when it predicts another run, which may take longer."""
 _TOGETHER_SECONDS: Final = 0.1
+"""Runs that reach the agent within this time count as having left the queue together."""
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -66,18 +84,26 @@ class Work:
         self.call_refused_at = -math.inf
         """When the egress proxy last responded to a provider call with 429 or 503."""
         self.ended_runs = 0
+        """The number of runs that have reached the agent and have ended."""
         self.on_server_error: Callable[[float], None] = lambda _: None
-        """Takes the time at which the agent has answered a run with a server error."""
+        """Called with the time at which the agent has answered a run with a server error."""
         self._running = running
-        self._open: dict[OpenRequest, float] = {}
-        self._assumed: dict[Hashable, float] = {}
+        self._opened_at: dict[OpenRequest, float] = {}
+        """The open requests, with their arrival times."""
+        self._assumed_until: dict[Hashable, float] = {}
+        """The assumed jobs, with the time at which each one expires."""
         self._run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
-        self._abandoned: deque[tuple[float, float]] = deque(maxlen=_RECENT_RUNS)
+        """The durations of the latest successful runs."""
+        self._abandoned_runs: deque[tuple[float, float]] = deque(maxlen=_RECENT_RUNS)
+        """For each run that a client left without a response: when it reached the agent, and when the client left."""
         self._patience = Patience()
-        self._runs: dict[object, float] = {}
-        """The runs that have reached the agent, with the time. The oldest is first."""
-        self._calls = 0
-        self._call_ended_at = self._background_at = self._failed_at = -math.inf
+        self._run_started_at: dict[object, float] = {}
+        """The open runs that have reached the agent, with the time of that. The oldest is first."""
+        self._calls_in_flight = 0
+        self._call_ended_at = -math.inf
+        self._background_seen_at = -math.inf
+        """The last sign that the agent works outside of requests: an early response, an abandoned run or a call."""
+        self._run_failed_at = -math.inf
         Gauge(
             "agent_background_work",
             "Work outside of runs that a drain would wait for: open responses, background jobs and provider calls.",
@@ -86,22 +112,26 @@ class Work:
         Gauge(
             "agent_oldest_run_seconds", "Time for which the agent has had its oldest open run.", registry=registry
         ).set_function(self.oldest_run_seconds)
-        self._early = Counter(
+        self._early_responses_total = Counter(
             "agent_early_responses", "Runs whose response ended before their work did.", registry=registry
         )
 
     def pending(self, opened_before: float = math.inf) -> int:
         """Return the amount of unfinished work, ignoring requests that arrived at or after `opened_before`."""
         now = self.clock()
-        requests = sum(each.pending() for each, opened_at in self._open.items() if opened_at < opened_before)
-        assumed = sum(until > now for until in (*self._assumed.values(), *map(busy_until, self.polling)))
-        # Calls usually belong to the work that is already counted.
+        requests = sum(request.pending() for request, opened_at in self._opened_at.items() if opened_at < opened_before)
+        assumed = sum(ends_at > now for ends_at in self._assumed_ends())
+        # Calls usually belong to the work that is already counted, so they are not added to it.
         return max(requests + assumed, self._background_calls(now))
 
     def busy_until(self) -> float:
         """Return when the work outside of requests has ended, or is assumed to end."""
-        called_at = math.inf if self._calls else self._call_ended_at
-        return max((called_at, *self._assumed.values(), *map(busy_until, self.polling)))
+        calls_end_at = math.inf if self._calls_in_flight else self._call_ended_at
+        return max((calls_end_at, *self._assumed_ends()))
+
+    def _assumed_ends(self) -> tuple[float, ...]:
+        """Return the end times of the assumed jobs and of the work of Socket.IO's polling sessions."""
+        return (*self._assumed_until.values(), *map(busy_until, self.polling))
 
     @contextmanager
     def tracking(self, request: OpenRequest) -> Iterator[None]:
@@ -114,67 +144,82 @@ class Work:
 
     def opened(self, request: OpenRequest) -> None:
         """Begin to track a request."""
-        self._open[request] = self.clock()
+        self._opened_at[request] = self.clock()
 
     def closed(self, request: OpenRequest) -> None:
         """Stop tracking a request, if it was tracked."""
-        self._open.pop(request, None)
+        self._opened_at.pop(request, None)
 
     def close_idle(self) -> None:
         """End all idle streams. Many servers do not exit while a connection is open."""
-        for each in list(self._open):
-            each.close()
+        for request in list(self._opened_at):
+            request.close()
 
     def run_started(self, run: object) -> None:
         """Record that a run request has reached the agent."""
-        self._runs[run] = self.clock()
+        self._run_started_at[run] = self.clock()
         self.background.run_started(run)
 
     def run_ended(self, run: object, *, failed: bool, status: int = 0) -> None:
         """Record the end of a request, which need not have started."""
-        if self._runs.pop(run, None) is not None:
+        if self._run_started_at.pop(run, None) is not None:
             self.ended_runs += 1
             self.background.run_ended(run)
             if failed:
-                self._failed_at = self.clock()
+                self._run_failed_at = self.clock()
             if status >= 500:
                 self.on_server_error(self.clock())
 
     def only_new_runs_since(self, at: float) -> bool:
         """Return whether all work of the agent began after a time, and no run has failed since then."""
-        oldest = next(iter(self._runs.values()), -math.inf)
-        return max(self._failed_at, self._background_at + UNSEEN_SECONDS) < at < oldest
+        oldest_started_at = next(iter(self._run_started_at.values()), -math.inf)
+        background_work_until = self._background_seen_at + UNSEEN_SECONDS
+        return max(self._run_failed_at, background_work_until) < at < oldest_started_at
 
     def is_orphaned(self, at: float) -> bool:
-        """Return whether no run that was open at a time still is, and a client has left one without a response."""
-        oldest = next(iter(self._runs.values()), math.inf)
-        return at < oldest and any(began <= at <= left for began, left in self._abandoned)
+        """Return whether a provider call that began at this time seems to belong to a run whose client has left.
+
+        That is so if all runs that were open at the time have ended, and a client has left one without a response.
+        """
+        oldest_started_at = next(iter(self._run_started_at.values()), math.inf)
+        all_have_ended = at < oldest_started_at
+        return all_have_ended and any(started_at <= at <= left_at for started_at, left_at in self._abandoned_runs)
 
     def is_overdue(self, at: float) -> bool:
         """Return whether the runs that were open at a time can no longer finish before their clients leave.
 
-        The run that started last has the most time left. Of several that left the queue together, the oldest decides,
-        because their calls cannot be told apart.
+        The run that started last has the most time left, so it decides. If several left the queue together, the one
+        that has waited longest decides, because the gate cannot tell their calls apart.
         """
-        if (useful_seconds := self.useful_wait_seconds()) == math.inf:
+        useful_seconds = self.useful_wait_seconds()
+        if useful_seconds == math.inf:
             return False
-        since = max((began for began in self._runs.values() if began <= at), default=at) - _TOGETHER_SECONDS
+        latest_start = max((started_at for started_at in self._run_started_at.values() if started_at <= at), default=at)
+        together_since = latest_start - _TOGETHER_SECONDS
         return any(
-            since < began <= at and self._waited_seconds(run) > useful_seconds for run, began in self._runs.items()
+            together_since < started_at <= at and self._waited_seconds(run) > useful_seconds
+            for run, started_at in self._run_started_at.items()
         )
 
     def useful_wait_seconds(self) -> float:
-        """Return for how long a run can wait and still finish before its client leaves. Infinity if that is unknown."""
-        self._patience.client_waits(self._waited_seconds(next(iter(self._runs), None)))
-        if (seconds := self._patience.seconds(self.clock())) == math.inf:
-            return seconds
-        runs = sorted(self._run_seconds) or [math.inf]
-        return max(seconds / 2, seconds - _RUN_TIME_MARGIN * runs[len(runs) // 2])
+        """Return for how long a run can wait and still finish before its client leaves. Infinity if that is unknown.
+
+        With a client timeout of 60 s and a median run of 10 s, it is 60 - 1.5 * 10 = 45 s. It is never less than half
+        of the timeout.
+        """
+        oldest_run = next(iter(self._run_started_at), None)
+        self._patience.client_waits(self._waited_seconds(oldest_run))
+        timeout_seconds = self._patience.seconds(self.clock())
+        if timeout_seconds == math.inf:
+            return math.inf
+        durations = sorted(self._run_seconds) or [math.inf]
+        median_seconds = durations[len(durations) // 2]
+        return max(timeout_seconds / 2, timeout_seconds - _RUN_TIME_MARGIN * median_seconds)
 
     def oldest_run_seconds(self) -> float:
         """Return the age of the oldest open run, or 0 if there is none."""
         now = self.clock()
-        return now - next(iter(self._runs.values()), now)
+        return now - next(iter(self._run_started_at.values()), now)
 
     def longest_run_seconds(self) -> float:
         """Return the duration of the longest recent run, or infinity if none has completed."""
@@ -182,24 +227,24 @@ class Work:
 
     def responded_early(self) -> None:
         """Record that a run has responded and its work continues."""
-        self._early.inc()
-        self._background_at = self.clock()
+        self._early_responses_total.inc()
+        self._background_seen_at = self.clock()
 
     def assume(self, job: Hashable, seconds: float = UNSEEN_SECONDS) -> None:
         """Assume that a job continues for some time, or until `finished` is called."""
-        self._assumed.pop(job, None)
-        self._assumed[job] = self.clock() + seconds
-        if len(self._assumed) > _MAX_ASSUMED:
-            del self._assumed[next(iter(self._assumed))]
+        self._assumed_until.pop(job, None)  # so that the job becomes the newest entry
+        self._assumed_until[job] = self.clock() + seconds
+        if len(self._assumed_until) > _MAX_ASSUMED:
+            del self._assumed_until[next(iter(self._assumed_until))]
 
     def still_running(self, job: Hashable) -> None:
         """Extend a job that this pod accepted. Another job may be running in any pod that shares the agent's store."""
-        if job in self._assumed:
+        if job in self._assumed_until:
             self.assume(job)
 
     def finished(self, job: Hashable) -> None:
         """Record the end of a job."""
-        self._assumed.pop(job, None)
+        self._assumed_until.pop(job, None)
 
     def run_completed(self, seconds: float) -> None:
         """Record how long the agent took for a run."""
@@ -210,11 +255,14 @@ class Work:
 
         Many servers continue after a disconnect, and nothing shows when they finish. Recent runs give an estimate.
         """
-        longest = max(self._run_seconds, default=0.0)
-        self.assume(object(), _RUN_TIME_MARGIN * longest - seconds if seconds < longest else UNSEEN_SECONDS)
-        self._background_at = now = self.clock()
+        longest_seconds = max(self._run_seconds, default=0.0)
+        is_within_known_durations = seconds < longest_seconds
+        left_seconds = _RUN_TIME_MARGIN * longest_seconds - seconds if is_within_known_durations else UNSEEN_SECONDS
+        self.assume(object(), left_seconds)
+        now = self.clock()
+        self._background_seen_at = now
         if not has_responded:  # otherwise the client may resume the run, instead of sending it again
-            self._abandoned.append((now - seconds, now))
+            self._abandoned_runs.append((now - seconds, now))
             self._patience.client_left(now, self._waited_seconds(run))
 
     def counting_calls(self, handler: Handler) -> Handler:
@@ -234,27 +282,31 @@ class Work:
     @contextmanager
     def provider_call(self) -> Iterator[None]:
         """Track a provider call for the duration of the context."""
-        outside = self._running() == 0
-        self._calls += 1
+        is_outside_runs = self._running() == 0
+        self._calls_in_flight += 1
         try:
             with self.background.call():
                 yield
         finally:
-            self._calls -= 1
+            self._calls_in_flight -= 1
             self._call_ended_at = self.clock()
-            if outside:
-                self._background_at = self._call_ended_at
+            if is_outside_runs:
+                self._background_seen_at = self._call_ended_at
 
     def open_calls(self) -> int:
         """Return the provider calls in flight, including those that the gate holds."""
-        return self._calls
+        return self._calls_in_flight
 
     def _waited_seconds(self, run: object) -> float:
         """Return the time since a request arrived, including its time in the queue."""
         now = self.clock()
-        return now - self._open.get(cast("OpenRequest", run), now)
+        return now - self._opened_at.get(cast("OpenRequest", run), now)
 
     def _background_calls(self, now: float) -> int:
         """Count the calls that no run explains. A pause between calls counts only after signs of background work."""
-        recent = now < min(self._call_ended_at + QUIET_SECONDS, self._background_at + _BACKGROUND_AGENT_SECONDS)
-        return 0 if self._running() else max(self._calls, recent)
+        if self._running():
+            return 0
+        called_recently = now < self._call_ended_at + QUIET_SECONDS
+        works_in_background = now < self._background_seen_at + _BACKGROUND_AGENT_SECONDS
+        is_between_calls = called_recently and works_in_background
+        return max(self._calls_in_flight, int(is_between_calls))
