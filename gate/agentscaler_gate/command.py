@@ -394,7 +394,8 @@ def _read(words: Sequence[str]) -> Namespace:
 
 def _check_times(parser: ArgumentParser, parsed: Namespace) -> None:
     for name in ("run_timeout_seconds", "call_timeout_seconds", "max_hold_seconds", "max_run_wait_seconds"):
-        flag, seconds = f"--{name.replace('_', '-')}", getattr(parsed, name)
+        flag = f"--{name.replace('_', '-')}"
+        seconds = getattr(parsed, name)
         if seconds is None:
             continue
         if not 0 <= seconds <= _MAX_SECONDS:  # also rejects NaN

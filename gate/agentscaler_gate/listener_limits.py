@@ -46,7 +46,8 @@ class _Trimmer:
 
     def __init__(self, limit_bytes: int) -> None:
         self._threshold_bytes = int(_TRIM_ABOVE_SHARE * limit_bytes)
-        self._trimmed_bytes = self._peak_used_bytes = 0
+        self._trimmed_bytes = 0
+        self._peak_used_bytes = 0
 
     def trim_if_high(self, used_bytes: int) -> None:
         """Trim if the process is large, and it has grown or connections have closed since the last time."""
@@ -56,7 +57,8 @@ class _Trimmer:
         changed_bytes = max(size - self._trimmed_bytes, self._peak_used_bytes - used_bytes)
         if size > self._threshold_bytes and changed_bytes > _TRIM_STEP_BYTES:
             give_back()
-            self._trimmed_bytes, self._peak_used_bytes = resident_bytes() or 0, used_bytes
+            self._trimmed_bytes = resident_bytes() or 0
+            self._peak_used_bytes = used_bytes
 
 
 @asynccontextmanager

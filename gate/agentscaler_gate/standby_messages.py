@@ -37,7 +37,8 @@ class Backends:
 
     def encode(self) -> str:
         """Return the value of the annotation."""
-        ready, starting = sorted(map(str, self.ready)), sorted(map(str, self.starting))
+        ready = sorted(map(str, self.ready))
+        starting = sorted(map(str, self.starting))
         failed = {"failed": True} if self.has_failed else {}
         return json.dumps({"ready": ready, "starting": starting, "workers": self.workers, **failed})
 

@@ -47,7 +47,9 @@ class Body:
         self._pool = pool
         self._charged_bytes = 0
         self.content = bytearray()
-        self.whole, self.can_be_sent, self.sent_at = False, True, 0.0
+        self.whole = False
+        self.can_be_sent = True
+        self.sent_at = 0.0
         self._detached = False
 
     def __enter__(self) -> Self:
@@ -69,7 +71,8 @@ class Body:
         elif self._length <= MAX_BODY_BYTES and not self.lacks_space:
             # Reserving all of it first keeps concurrent uploads from using up the pool with useless beginnings.
             self._charge(self._length)
-            self.content, filled = bytearray(self._length), 0
+            self.content = bytearray(self._length)
+            filled = 0
             async for piece in self._unread:
                 self.content[filled : filled + len(piece)] = piece
                 filled += len(piece)
@@ -93,7 +96,8 @@ class Body:
     def release(self) -> None:
         """Free the buffer, because the call will not be sent again. Calling this twice is harmless."""
         self._charge(-self._charged_bytes)
-        self.content, self.can_be_sent = bytearray(), False
+        self.content = bytearray()
+        self.can_be_sent = False
 
     async def _buffer_unknown_length(self) -> None:
         while self._pool.free_bytes > 0 and len(self.content) <= MAX_BODY_BYTES:

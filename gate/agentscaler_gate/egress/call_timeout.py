@@ -1,4 +1,12 @@
-"""How long a provider call may be held, and whether a disconnect of the agent means that it timed out."""
+"""Derives from a provider call's headers how long the gate may hold it.
+
+Question: how long will the agent's SDK wait for this call? The answer also shows whether a disconnect was a timeout.
+
+Invariant: the gate holds a call for at most half of its stated timeout, which leaves the other half for the response.
+
+Example: an SDK states a timeout of 600 s. The gate holds its first attempt for at most 30 s, and a retry for at most
+300 s. A call that states no timeout is held for at most 60 s.
+"""
 
 from __future__ import annotations
 
@@ -23,9 +31,14 @@ MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
 """The request header with which a client limits the hold time, in seconds."""
 _TIMEOUT_HEADERS: Final = ("x-stainless-read-timeout", "x-stainless-timeout", "x-server-timeout")
 """Headers in which SDKs state their timeout: OpenAI's and Anthropic's for Python, their other SDKs, and Google's."""
-CONNECT_SECONDS, SDK_CONNECT_SECONDS, SDK_READ_SECONDS = 10.0, 5.0, 600.0
-"""The gate's connect timeout, and the default timeouts of the SDKs for Python. No SDK states its connect timeout."""
-_NEARLY: Final = 0.95
+CONNECT_SECONDS: Final = 10.0
+"""The gate's own timeout for opening a connection to a provider."""
+SDK_CONNECT_SECONDS: Final = 5.0
+"""The default connect timeout of OpenAI's and Anthropic's SDKs for Python. No SDK states it in a header."""
+SDK_READ_SECONDS: Final = 600.0
+"""The default read timeout of those SDKs."""
+_TIMED_OUT_SHARE: Final = 0.95
+"""A disconnect after this share of the timeout counts as a timeout. The SDK's timer starts before the gate's does."""
 
 
 class CallTimeout:
@@ -34,11 +47,12 @@ class CallTimeout:
     Attributes:
         seconds: The timeout, if the client has stated it.
         limit: The end of the longest hold. The SDK's retries after it are not held again.
-        release: When the client gets the provider's own response, even if the breaker is open. Its retry is held.
+        release: An earlier end of the hold, at which the client gets the provider's own response even if the breaker
+            is open. Unlike after `limit`, the client's retry is held again.
         asks_for_hold: Whether the client has stated how long the call may be held.
-        is_capped: Whether the user has, and the client has not.
+        is_capped: Whether `max_hold_seconds` limits the hold, and the client has stated no limit of its own.
         connect_seconds: How long the client would wait for a connection by default.
-        sdk_may_retry: Whether this is an SDK's first attempt, and the client has not stated it.
+        sdk_may_retry: Whether this is an SDK's first attempt, and the client has not asked for a hold.
         is_only_attempt: Whether the client is one of Google's SDKs, which by default do not retry.
 
     Raises:
@@ -46,14 +60,16 @@ class CallTimeout:
     """
 
     def __init__(self, headers: Mapping[str, str], max_hold_seconds: float | None = None) -> None:
-        self._heard_at = time.monotonic()
-        self.seconds = next((seconds for name in _TIMEOUT_HEADERS if (seconds := _seconds(headers.get(name)))), None)
+        self._timer_started_at = time.monotonic()
+        self.seconds = next(
+            (seconds for name in _TIMEOUT_HEADERS if (seconds := _parse_timeout(headers.get(name)))), None
+        )
         self.connect_seconds = SDK_CONNECT_SECONDS if _TIMEOUT_HEADERS[0] in headers else CONNECT_SECONDS
         self.asks_for_hold = MAX_HOLD_HEADER in headers
         self.is_capped = max_hold_seconds is not None and not self.asks_for_hold
         self.sdk_may_retry = not self.asks_for_hold and headers.get("x-stainless-retry-count") == "0"
         self.is_only_attempt = "x-goog-api-client" in headers
-        now = self._heard_at
+        now = self._timer_started_at
         if max_hold_seconds is None:
             max_hold_seconds = math.inf if self.seconds else HOLD_SECONDS
         limits = [
@@ -66,7 +82,7 @@ class CallTimeout:
         if self.sdk_may_retry:
             self.release = Deadline(now + FIRST_ATTEMPT_SECONDS, HoldEnd.FIRST_ATTEMPT)
         else:
-            self.release = Deadline(now + _max_hold_seconds(headers), HoldEnd.MAX_HOLD_HEADER)
+            self.release = Deadline(now + _requested_hold_seconds(headers), HoldEnd.MAX_HOLD_HEADER)
 
     @property
     def left_seconds(self) -> float:
@@ -76,18 +92,22 @@ class CallTimeout:
     @property
     def exhausted(self) -> bool:
         """Whether a disconnect at this moment is due to the SDK's timeout."""
-        return self.seconds is not None and time.monotonic() - self._heard_at >= _NEARLY * self.seconds
+        return self.seconds is not None and time.monotonic() - self._timer_started_at >= _TIMED_OUT_SHARE * self.seconds
 
     def needs_restart(self, answer_seconds: float) -> bool:
         """Return whether a response that takes this long fits into the timeout, but not into the rest of it."""
-        return self.seconds is not None and 0 < self.seconds - answer_seconds < time.monotonic() - self._heard_at
+        if self.seconds is None:
+            return False
+        slack_seconds = self.seconds - answer_seconds
+        elapsed_seconds = time.monotonic() - self._timer_started_at
+        return 0 < slack_seconds < elapsed_seconds
 
     def restart(self) -> None:
         """Restart the timeout because a part of the response has arrived."""
-        self._heard_at = time.monotonic()
+        self._timer_started_at = time.monotonic()
 
 
-def _max_hold_seconds(headers: Mapping[str, str]) -> float:
+def _requested_hold_seconds(headers: Mapping[str, str]) -> float:
     text = headers.get(MAX_HOLD_HEADER)
     if text is None:
         return math.inf
@@ -96,7 +116,7 @@ def _max_hold_seconds(headers: Mapping[str, str]) -> float:
     return float(text)
 
 
-def _seconds(text: str | None) -> float | None:
+def _parse_timeout(text: str | None) -> float | None:
     try:
         seconds = float(text or 0)
     except ValueError:

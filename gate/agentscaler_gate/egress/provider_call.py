@@ -1,4 +1,13 @@
-"""One call from the agent to a provider, including its retries."""
+"""Sends one call of the agent to a provider, including its retries.
+
+Question: what does the agent receive for this call? `hold.Hold` decides when each attempt is sent, and whether
+another follows. This module makes the attempts, reports their outcomes, and builds the response.
+
+Invariant: the agent sees the response of at most one attempt. Once that response has begun, nothing is retried.
+
+Example: a provider answers a model call with 503, and the call is held. The second attempt gets 200, but its first
+event reports an overload, so the call is held again. The agent sees only the third attempt, which succeeds.
+"""
 
 from __future__ import annotations
 
@@ -20,6 +29,7 @@ from aiohttp import (
     ConnectionTimeoutError,
     web,
 )
+from multidict import CIMultiDict
 from yarl import URL
 
 from agentscaler_gate.egress.call_timeout import MAX_HOLD_HEADER
@@ -39,18 +49,21 @@ from agentscaler_runtime import Call
 from agentscaler_runtime.target import Operation
 
 _START_SECONDS: Final = 5.0
-"""Maximum time for which the response headers are withheld while the beginning of the body is awaited."""
+"""The longest time for which the gate withholds the response headers, to check the start of the body for an error."""
 _PREAMBLE_SECONDS: Final = 0.5
-"""The same after a preamble. A refusal follows it at once, whereas a model can reason for minutes."""
+"""The same after a *preamble*, which is an event that only announces a response.
+
+A refusal follows a preamble at once, whereas a model can reason for minutes before its next event.
+"""
 
 log = logging.getLogger(__name__)
 
 
-class _HungUpError(Exception):
+class _AgentDisconnectedError(Exception):
     """The agent disconnected. This does not count as a provider failure."""
 
 
-class _TimedOutError(_HungUpError, TimeoutError):
+class _AgentTimedOutError(_AgentDisconnectedError, TimeoutError):
     """The agent disconnected because its timeout expired."""
 
 
@@ -72,34 +85,46 @@ class ProviderCall:
         self, hold: Hold, metrics: EgressMetrics, destination: Destination, recipient: Recipient, work: Work
     ) -> None:
         self._work = work
-        self._hold, self._metrics, self._destination, self._recipient = hold, metrics, destination, recipient
-        self._request, self._provider, self._client_timeout = hold.request, hold.provider, hold.timeout
+        self._hold = hold
+        self._metrics = metrics
+        self._destination = destination
+        self._recipient = recipient
+        self._request = hold.request
+        self._provider = hold.provider
+        self._client_timeout = hold.timeout
         self._timeout_seconds = None if "Upgrade" in hold.request.headers else destination.timeout_seconds
-        self._throttled: web.Response | None = None
+        self._last_429: web.Response | None = None
+        """The provider's response to the last attempt, if that was throttled. The agent gets it if the hold ends."""
         self._has_warned = False
 
     async def forward(self) -> web.StreamResponse:
         """Retry the call until the provider responds or the hold time is over."""
         while True:
             with self._metrics.pausing(self._provider.name):
-                is_sent = await self._hold.wait()
-            if not is_sent:
-                if self._throttled is not None:
-                    return self._throttled
-                if self._hold.call.futile_by:
-                    return refusal(503, "The call was held, and the client of its run does not wait for longer.", 1)
-                if self._hold.is_late:
-                    return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)
-                what = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
-                return self._error(503, what, is_silent=self._hold.health.is_silent)
-            self._throttled = None
+                may_send = await self._hold.wait()
+            if not may_send:
+                return self._response_after_hold()
+            self._last_429 = None
             if (response := await self._attempt()) is not None:
                 return response
+
+    def _response_after_hold(self) -> web.StreamResponse:
+        """Return what the agent gets if the hold has ended without another attempt."""
+        if self._last_429 is not None:
+            return self._last_429
+        if self._hold.call.futile_by:
+            return refusal(503, "The call was held, and the client of its run does not wait for longer.", 1)
+        if self._hold.is_late:
+            return refusal(503, "The call was held, and too little of its timeout is left. Send it again.", 1)
+        problem = f"Provider {self._provider.name} is not responding, so its circuit breaker is open."
+        return self._error(503, problem, is_silent=self._hold.health.is_silent)
 
     async def _attempt(self) -> web.StreamResponse | None:
         """Send the call once. Return the response for the agent, or None if the call is held."""
         call: Call | None = None
         limit = asyncio.timeout(None)
+        # The provider's context counts the outcome for the circuit breaker, by the exception that leaves it. The inner
+        # handlers therefore classify an error before that, and the outer ones build the response.
         try:
             async with self._provider.call(target=self._hold.target, history=self._hold.history) as call:
                 try:
@@ -109,59 +134,60 @@ class ProviderCall:
                 except (asyncio.CancelledError, ConnectionError) as error:
                     if not self._recipient.gone:
                         raise
-                    raise (_TimedOutError if self._client_timeout.exhausted else _HungUpError) from error
+                    raise (
+                        _AgentTimedOutError if self._client_timeout.exhausted else _AgentDisconnectedError
+                    ) from error
                 except ClientError as error:
                     call.refused = _never_connected(error)
                     raise
-        except _HungUpError as error:
+        except _AgentDisconnectedError as error:
             if isinstance(error, TimeoutError):
                 self._hold.timed_out(by_client=True)
             return Written(status=499)
         except ClientError as error:
-            return self._disconnected(error)
+            return self._on_provider_disconnect(error)
         except TimeoutError:
             if not limit.expired():
                 raise
             self._hold.timed_out(by_client=False)
-            what = f"Provider {self._provider.name} did not respond within {self._timeout_seconds:g} s."
-            return self._error(504, f"{what} To wait longer, raise spec.gate.callTimeoutSeconds.")
+            problem = f"Provider {self._provider.name} did not respond within {self._timeout_seconds:g} s."
+            return self._error(504, f"{problem} To wait longer, raise spec.gate.callTimeoutSeconds.")
         finally:
             if call is not None and (outcome := call.outcome or client_error(call.status)):
                 self._metrics.calls.labels(self._provider.name, outcome).inc()
 
     async def _send(self, call: Call) -> web.StreamResponse | None:
-        request, to = self._request, self._destination
-        headers = end_to_end(request.headers)
-        for name in ("Host", "Expect", MAX_HOLD_HEADER):
-            headers.popall(name, None)
-        headers["Accept-Encoding"] = "identity"  # tokens cannot be counted in a compressed response
-        socket = is_websocket(request.headers)
-        if socket:
-            headers["Connection"], headers["Upgrade"] = "Upgrade", "websocket"
-            headers.popall("Sec-WebSocket-Extensions", None)  # the same holds for compressed frames
-        async with to.session.request(
+        """Make the request, and either stream its response to the agent or return None to hold the call."""
+        request = self._request
+        destination = self._destination
+        is_socket = is_websocket(request.headers)
+        if self._hold.applies:
+            timeout = destination.session.timeout
+        else:
+            # A fallback must not wait longer than without a gate, however many addresses the provider has.
+            timeout = ClientTimeout(connect=self._client_timeout.connect_seconds)
+        async with destination.session.request(
             request.method,
-            to.url,
-            headers=headers,
+            destination.url,
+            headers=_headers_for_provider(request, is_socket=is_socket),
             data=self._hold.body.pieces() if request.body_exists else None,
             allow_redirects=False,
-            proxy=to.upstream.proxy,
-            ssl=to.upstream.tls,
-            # A fallback must not wait longer than without a gate, however many addresses the provider has.
-            timeout=to.session.timeout
-            if self._hold.applies
-            else ClientTimeout(connect=self._client_timeout.connect_seconds),
+            proxy=destination.upstream.proxy,
+            ssl=destination.upstream.tls,
+            timeout=timeout,
         ) as provider_response:
             start = ResponseStart(provider_response.status, provider_response.headers)
-            # The stream of a session may send nothing until its client has seen the headers.
-            may_fail = self._hold.target.operation is Operation.GENERATION
-            if start.status != 200 or (may_fail and self._hold.is_repeatable):
+            # Only a generation can report its failure in a body with status 200. The gate must not wait for the body of
+            # other calls, because the stream of a session may send nothing until its client has seen the headers.
+            may_fail_in_body = self._hold.target.operation is Operation.GENERATION
+            if start.status != 200 or (may_fail_in_body and self._hold.is_repeatable):
                 await self._read_start(provider_response, start)
-            if start.complete or start.status != 200 or not may_fail:
-                self._answered(call, start)
+            is_outcome_known = start.complete or start.status != 200 or not may_fail_in_body
+            if is_outcome_known:
+                self._report_response(call, start)
             if start.status == 401 and self._hold.has_waited:  # clients renew a token for a retry, but not after 401
                 return refusal(503, "The credential was refused after the call was held. It may have expired.", 1)
-            if socket and provider_response.status == 101:
+            if is_socket and provider_response.status == 101:
                 await self._tunnel(provider_response)
                 return Written(status=101)
             # An exhausted quota has no outcome, and neither has a mistake of the client.
@@ -170,18 +196,21 @@ class ProviderCall:
                 if start.status == 429:
                     headers = end_to_end(provider_response.headers)
                     headers.popall("Content-Length", None)
-                    self._throttled = web.Response(status=provider_response.status, headers=headers, body=start.data)
+                    self._last_429 = web.Response(status=provider_response.status, headers=headers, body=start.data)
                 return None
             self._hold.body.release()  # a stream can last minutes, and other calls need the space
-            return await self._forward(call, provider_response, start)
+            return await self._stream_to_agent(call, provider_response, start)
 
     async def _tunnel(self, provider_response: ClientResponse) -> None:
-        request, provider = self._request, self._provider
+        """Pass on the frames of a WebSocket, and count the tokens that they report."""
+        request = self._request
+        provider = self._provider
         usage = RealtimeUsage(partial(self._metrics.count_tokens, provider.name, "POST", request.path))
         if not request.path.endswith("/responses"):  # a session, such as a voice call, is one call
             await tunnel(request, provider_response, on_agent_data=usage.read)
             return
-        # A response does not wait for a slot. The client's pings would wait behind it, and the socket would time out.
+        # On the Responses API, each response on the socket counts as a call, and takes a slot of the concurrency limit.
+        # It does not wait for that slot: the client's pings would wait behind it, and the socket would time out.
         responses = SocketResponses(provider.with_slot, self._work.provider_call)
 
         def read(piece: bytes) -> None:
@@ -191,12 +220,13 @@ class ProviderCall:
         with provider.without_slot(), closing(responses):
             await tunnel(request, provider_response, on_agent_data=read)
 
-    def _answered(self, call: Call, start: ResponseStart) -> None:
+    def _report_response(self, call: Call, start: ResponseStart) -> None:
         call.answered(start.status, start.data)
         if call.outcome == "success":
             self._hold.succeeded()
 
     async def _read_start(self, provider_response: ClientResponse, start: ResponseStart) -> None:
+        """Read the beginning of the body into `start`, until it shows the outcome or time is up."""
         # A client that gets no pings meanwhile must not time out.
         seconds = min(_START_SECONDS, self._client_timeout.left_seconds) if start.status == 200 else _START_SECONDS
         with suppress(TimeoutError):
@@ -207,18 +237,23 @@ class ProviderCall:
                         soon = asyncio.get_running_loop().time() + _PREAMBLE_SECONDS
                         limit.reschedule(min(limit.when() or soon, soon))
 
-    async def _forward(self, call: Call, provider_response: ClientResponse, start: ResponseStart) -> ProxiedResponse:
-        response, tokens, to = ProxiedResponse(), TokenUsage(), self._destination
+    async def _stream_to_agent(
+        self, call: Call, provider_response: ClientResponse, start: ResponseStart
+    ) -> ProxiedResponse:
+        """Pass the response on, beginning with what `start` has read, and count its tokens."""
+        response = ProxiedResponse()
+        tokens = TokenUsage()
+        destination = self._destination
         response.set_status(provider_response.status, provider_response.reason)
         response.headers.extend(end_to_end(provider_response.headers))
-        to.follow_ups.rewrite(response.headers, to.upstream, to.url, self._request.host)
+        destination.follow_ups.rewrite(response.headers, destination.upstream, destination.url, self._request.host)
 
         def read(piece: bytes) -> None:
             self._client_timeout.restart()
             tokens.read(piece)
             start.read(piece)
             if start.complete and start.status != call.status:  # too late for a retry, but the breaker must know
-                self._answered(call, start)
+                self._report_response(call, start)
 
         try:
             if start.data:
@@ -229,8 +264,10 @@ class ProviderCall:
         finally:
             self._metrics.count_tokens(self._provider.name, self._request.method, self._request.path, tokens)
 
-    def _disconnected(self, error: ClientError) -> web.StreamResponse | None:
-        name, recipient = self._provider.name, self._recipient
+    def _on_provider_disconnect(self, error: ClientError) -> web.StreamResponse | None:
+        """Return the response after a connection has failed, or None if the call is tried again."""
+        name = self._provider.name
+        recipient = self._recipient
         if recipient.begun:
             log.warning("Provider %s closed the connection in the middle of its response: %s", name, reason(error))
         elif not self._has_warned:
@@ -242,12 +279,27 @@ class ProviderCall:
             return None
         return self._error(502, f"Provider {name} did not respond.", 1, is_silent=True)
 
-    def _error(self, status: int, what: str, delay: int | None = None, is_silent: bool = False) -> web.StreamResponse:
+    def _error(
+        self, status: int, problem: str, delay: int | None = None, is_silent: bool = False
+    ) -> web.StreamResponse:
+        """Return an error response, or break the connection if a status cannot or should not report the problem."""
         # An agent that handles a silent provider expects a connection error, and may not fall back on a status.
         if self._recipient.begun or (is_silent and not self._hold.applies):
             self._recipient.abort()
             return Written(status=status)
-        return refusal(status, what, delay)
+        return refusal(status, problem, delay)
+
+
+def _headers_for_provider(request: web.BaseRequest, *, is_socket: bool) -> CIMultiDict[str]:
+    headers = end_to_end(request.headers)
+    for name in ("Host", "Expect", MAX_HOLD_HEADER):
+        headers.popall(name, None)
+    headers["Accept-Encoding"] = "identity"  # tokens cannot be counted in a compressed response
+    if is_socket:
+        headers["Connection"] = "Upgrade"
+        headers["Upgrade"] = "websocket"
+        headers.popall("Sec-WebSocket-Extensions", None)  # the same holds for compressed frames
+    return headers
 
 
 def _never_connected(error: ClientError) -> bool:

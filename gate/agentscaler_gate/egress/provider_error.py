@@ -72,7 +72,8 @@ class ResponseStart:
         for event in events[self._scanned : -1 if piece else None]:
             self._scanned += 1
             if (status := status_of_event(event)) is not None:
-                self.status, self.complete = status, True
+                self.status = status
+                self.complete = True
                 return
 
 
@@ -96,7 +97,8 @@ def status_of_event(event: bytes) -> int | None:
 
 def _error_in(document: dict[str, Any], *, named_error: bool) -> dict[str, Any] | None:
     if document.get("type") == "response.failed" and isinstance(document.get("response"), dict):
-        document, named_error = document["response"], True
+        document = document["response"]
+        named_error = True
     if error := document.get("error"):
         return error if isinstance(error, dict) else {}
     return document if named_error or document.get("type") == "error" else None

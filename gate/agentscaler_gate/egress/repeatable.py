@@ -1,4 +1,10 @@
-"""The calls that are known to change nothing at the provider. Only these are sent twice."""
+"""Recognizes the provider calls that change nothing, and that the gate may therefore send twice.
+
+Invariant: an unknown call is not repeatable. A wrong refusal costs one retry, but a wrong repetition could act twice.
+
+Example: a POST to `/openai/v1/chat/completions` with function tools is repeatable. The same call is not if it names an
+MCP server, and neither is a POST to `/openai/v1/files`.
+"""
 
 from __future__ import annotations
 
@@ -14,16 +20,18 @@ _MODEL_PATH: Final = re.compile(
     r"((streamG|g)enerateContent|(streamRawP|rawP|p)redict|embedContent|batchEmbedContents|countTokens)"
     r"|/model/.+/(converse(-stream)?|invoke(-with-response-stream)?|count-tokens))/?$"
 )
-"""Endings that only a model's API has."""
+"""Path endings that only a model's API has."""
 _COMMON_PATH: Final = re.compile(
     r"(/(completions|responses|embeddings)|(^/[^/]+|/api|/v\d\w*|/models/[^/]+)"
     r"/(chat|messages|generate|complete|embed|tokenize|interactions))/?$"
 )
-"""Endings that any API can have, so the body must confirm them. Only OpenAI's may follow any prefix."""
+"""Path endings that any API can have, so the body must confirm them. Only OpenAI's may follow any prefix."""
 _PROMPT: Final = re.compile(rb'"(messages|chat_history|texts)"\s*:\s*\[|"(input|prompt|text_input)"\s*:')
+"""The body members that carry a prompt. They confirm a model call only if the call also names a model."""
 _PROMPT_WITHOUT_MODEL: Final = re.compile(rb'"(inputs|sampling_params)"\s*:|"prompt"\s*:\s*\{')
-"""Servers with a single model, such as TGI and SGLang, and OpenAI's stored prompts."""
+"""Members that confirm a model call alone: those of single-model servers (TGI, SGLang) and OpenAI's stored prompts."""
 _STATEFUL_PATH: Final = re.compile(r"./((agents|assistants|chats|conversations|sessions|threads)/[^/]+|async)/")
+"""Paths below an object that the provider stores, such as a thread, and those of asynchronous jobs."""
 _STATEFUL_FIELD: Final = re.compile(
     rb'"background"\s*:\s*true|"(conversation|thread|(conversation|chat|thread)(_id|Id))"\s*:\s*["{]'
     rb'|"(container|environment)"\s*:\s*["{]|"(mcp_servers|mcpServers)"\s*:\s*(\[\s*)?["{]'
@@ -35,10 +43,15 @@ def is_repeatable(method: str, path: str, model: str, body: bytes | bytearray) -
     """Return whether a call only reads or computes. The path begins with the provider's name."""
     if method != "POST":
         return method in ("GET", "HEAD")
-    is_known = _MODEL_PATH.search(path) or (
-        _COMMON_PATH.search(path)
-        and ((model and top_level_field(_PROMPT, body)) or top_level_field(_PROMPT_WITHOUT_MODEL, body))
-    )
-    if not is_known or _STATEFUL_PATH.search(path):
+    if not _is_model_call(path, model, body) or _STATEFUL_PATH.search(path):
         return False
     return not top_level_field(_STATEFUL_FIELD, body) and has_only_harmless_tools(body)
+
+
+def _is_model_call(path: str, model: str, body: bytes | bytearray) -> bool:
+    if _MODEL_PATH.search(path):
+        return True
+    if not _COMMON_PATH.search(path):
+        return False
+    has_model_and_prompt = model and top_level_field(_PROMPT, body)
+    return bool(has_model_and_prompt or top_level_field(_PROMPT_WITHOUT_MODEL, body))

@@ -23,7 +23,8 @@ class SocketResponses:
 
     def read(self, piece: bytes) -> None:
         """Process the next bytes from the provider."""
-        data, end = self._rest + piece, 0
+        data = self._rest + piece
+        end = 0
         for found in _EVENT.finditer(data):
             end = found.end()
             if found[1]:

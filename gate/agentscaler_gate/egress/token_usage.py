@@ -1,4 +1,13 @@
-"""Extraction of the token counts from a provider's response."""
+"""Finds the token counts in a provider's response, without parsing it.
+
+Question: how many input and output tokens has this call used? Each API has its own field names, and reports the counts
+at the beginning or the end of a response. The gate searches only those two parts.
+
+Invariant: a count that a stream repeats, or that a gateway reports under the names of several APIs, counts once.
+
+Example: a stream of Anthropic reports 10 `input_tokens` and 90 `cache_read_input_tokens`, and then `output_tokens` of 1
+and later 25. The result is 100 tokens in and 25 out.
+"""
 
 from __future__ import annotations
 
@@ -9,11 +18,13 @@ from typing import Final
 from cachetools import FIFOCache
 
 _HEAD_BYTES: Final = 4_096
-"""Anthropic's streams report the input tokens at their beginning."""
+"""The searched part at the beginning of a response. Anthropic's streams report the input tokens there."""
 _TAIL_BYTES: Final = 8_192
+"""The searched part at the end, where the totals are. It is copied for each chunk, so it is small."""
 _MAX_PENDING: Final = 4_096
+"""The most background responses whose tokens are still expected. It bounds the memory."""
 
-_IN: Final = (
+_INPUT_FIELDS: Final = (
     (b"prompt_tokens",),
     (b"promptTokenCount", b"toolUsePromptTokenCount"),
     (b"total_input_tokens", b"total_tool_use_tokens"),
@@ -21,28 +32,36 @@ _IN: Final = (
     (b"inputTokens", b"cacheWriteInputTokens", b"cacheReadInputTokens"),
 )
 """The fields that add up to the input, by API. Only Anthropic's and Bedrock's input counts exclude cached tokens."""
-_OUT: Final = (
+_OUTPUT_FIELDS: Final = (
     (b"completion_tokens",),
     (b"candidatesTokenCount", b"thoughtsTokenCount"),
     (b"total_output_tokens", b"total_thought_tokens"),
     (b"output_tokens",),
     (b"outputTokens",),
 )
-# If generated text mentions these fields, its quotes are escaped, so it does not match.
-_COUNT: Final = re.compile(rb'"(' + b"|".join(name for api in (*_IN, *_OUT) for name in api) + rb')"\s*:\s*(\d{1,15})')
+"""The fields that add up to the output, by API."""
+_COUNT: Final = re.compile(
+    rb'"(' + b"|".join(name for api in (*_INPUT_FIELDS, *_OUTPUT_FIELDS) for name in api) + rb')"\s*:\s*(\d{1,15})'
+)
+"""One of those fields with its number. If generated text mentions a field, its quotes are escaped and do not match."""
 _ITERATIONS: Final = re.compile(rb'"iterations"\s*:\s*\[([^\]]*)\]')
 """The steps of one of Anthropic's responses. Its totals leave some of them out, such as a compaction."""
 _RESPONSE_ID: Final = re.compile(rb'"id"\s*:\s*"((?:resp|v1)_[^"]{1,256})"')
+"""The ID of a response that the provider stores."""
 _MAX_USAGE_BYTES: Final = 1_024
+"""The bytes that are kept between two chunks of a WebSocket, so that a split usage object is still found."""
 _REALTIME_USAGE: Final = re.compile(rb'"usage"\s*:\s*\{.{0,900}?"output_tokens"\s*:\s*\d+\D', re.DOTALL)
-_ESTIMATE: Final = re.compile(r"(/count[_-]tokens|/input_tokens|:countTokens)/?$")
+"""A usage object of the Realtime API, up to the end of its output count."""
+_ESTIMATE_PATH: Final = re.compile(r"(/count[_-]tokens|/input_tokens|:countTokens)/?$")
+"""The paths of calls that only count a prompt's tokens, and use none."""
 
 
 class TokenUsage:
     """Scans the first and last bytes of a response, streamed or not, and ignores the rest."""
 
     def __init__(self) -> None:
-        self._head = self._tail = b""
+        self._head = b""
+        self._tail = b""
 
     @property
     def response_id(self) -> bytes | None:
@@ -58,17 +77,19 @@ class TokenUsage:
 
     def counted(self) -> dict[str, int]:
         """Return the token counts by direction, `in` and `out`."""
-        # Streams report cumulative counts repeatedly.
+        # Streams report cumulative counts repeatedly, so the largest value of each field is its total.
         largest: dict[bytes, int] = {}
         for name, number in _COUNT.findall(self._head) + _COUNT.findall(self._tail):
             largest[name] = max(largest.get(name, 0), int(number))
-        steps = _COUNT.findall(b"".join(_ITERATIONS.findall(self._tail)[-1:]))
-        for name in dict(steps):
-            largest[name] = max(largest[name], sum(int(number) for each, number in steps if each == name))
+        last_iterations = b"".join(_ITERATIONS.findall(self._tail)[-1:])
+        step_counts = _COUNT.findall(last_iterations)
+        for name in dict(step_counts):
+            sum_of_steps = sum(int(number) for step_field, number in step_counts if step_field == name)
+            largest[name] = max(largest[name], sum_of_steps)
         # Gateways such as LiteLLM report the same tokens in the fields of several APIs.
         return {
             direction: max(sum(largest.get(name, 0) for name in api) for api in apis)
-            for direction, apis in (("in", _IN), ("out", _OUT))
+            for direction, apis in (("in", _INPUT_FIELDS), ("out", _OUTPUT_FIELDS))
         }
 
 
@@ -81,9 +102,11 @@ class RealtimeUsage:
 
     def read(self, piece: bytes) -> None:
         """Process the next bytes from the provider."""
-        data, end = self._rest + piece, 0
+        data = self._rest + piece
+        end = 0
         for found in _REALTIME_USAGE.finditer(data):
-            usage, end = TokenUsage(), found.end()
+            usage = TokenUsage()
+            end = found.end()
             usage.read(found[0])
             self._count(usage)
         self._rest = data[max(end, len(data) - _MAX_USAGE_BYTES) :]
@@ -100,15 +123,16 @@ class TokenLedger:
 
         A background response reports its tokens only when it is fetched, and then on every fetch.
         """
-        if _ESTIMATE.search(path):
+        if _ESTIMATE_PATH.search(path):
             return {}
-        counts, response_id = usage.counted(), usage.response_id
-        creates = method == "POST" and not path.endswith("/cancel")
+        counts = usage.counted()
+        response_id = usage.response_id
+        creates_response = method == "POST" and not path.endswith("/cancel")
         if not any(counts.values()):
-            if creates and response_id is not None:
+            if creates_response and response_id is not None:
                 self._pending[hash(response_id)] = None
             return {}
         if response_id is not None and hash(response_id) in self._pending:
             del self._pending[hash(response_id)]
             return counts
-        return counts if creates else {}
+        return counts if creates_response else {}

@@ -66,7 +66,7 @@ class SharingProxy:
         # A request with a ticket has a reserved worker, so it is a run. This gate's own rules could disagree, because
         # two gates can have different settings during a rollout.
         has_ticket = bool(forwarded.ticket)
-        return await self._local.receive(request, partial(self._serve_here, forwarded), known_run=has_ticket)
+        return await self._local.receive(request, partial(self._serve_after_routing, forwarded), known_run=has_ticket)
 
     async def _route_client_request(self, exchange: Exchange) -> web.StreamResponse:
         """Forward a client's request to the peer that owns its session. Without such a peer, continue in this pod."""
@@ -86,10 +86,10 @@ class SharingProxy:
             return refusal(
                 503, "The request was not forwarded because a pod that may own its session is not responding.", 5
             )
-        return await self._serve_here(None, exchange)
+        return await self._serve_after_routing(None, exchange)
 
-    async def _serve_here(self, forwarded: Forwarded | None, exchange: Exchange) -> web.StreamResponse:
-        """Serve a request that no peer's session claims. `forwarded` is None if it comes directly from a client."""
+    async def _serve_after_routing(self, forwarded: Forwarded | None, exchange: Exchange) -> web.StreamResponse:
+        """Serve a request whose session, if any, is in this pod. `forwarded` is None unless a peer has sent it."""
         with self._sessions.serving(exchange.session):
             if not exchange.is_run:
                 relay = self._client_relay if forwarded is None else self._peer_request_relay

@@ -1,9 +1,14 @@
-"""Resolution of `--peers`, and the hellos that identify the gates at those addresses.
+"""Finds the other gates of the service, and keeps checking them.
+
+Question: which gates belong to the group? The gate resolves `--peers` to addresses, and sends each a *hello*, whose
+reply identifies the gate there. A starting gate first completes its *introduction*, in which it meets every gate that
+may own a session. Only then does it take sessions.
 
 Invariant: only the list, DNS and existing peers add a peer. A hello from an unknown gate can make this gate look
-sooner, at a bounded rate, but it is never believed.
+sooner, at a bounded rate, but is never trusted by itself.
 
-A gate takes sessions only after its introduction, in which it meets every gate that may own one.
+Example: a new pod B finds gate A in DNS, and sends it a hello. A's cached DNS answer lacks B, so A replies that it does
+not know the sender, and looks up B's address. Once A has found it and sent its own hello, B's next hello succeeds.
 """
 
 from __future__ import annotations
@@ -26,15 +31,21 @@ from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_gate.transport.address import Address
 
 RESOLVE_SECONDS: Final = 2.0
+"""The time between two resolutions of the list. Less would find new pods sooner, with more DNS queries."""
 _HEALTH_CHECK_SECONDS: Final = 1.0
 """One ready peer is checked in this time, so the cost for a gate does not grow with the group."""
-INTRODUCTION_SECONDS, LITERAL_INTRODUCTION_SECONDS = 40.0, 5.0
-"""The longest introduction, with and without names in the list. DNS servers cache answers for up to 30 s."""
+INTRODUCTION_SECONDS: Final = 40.0
+"""The longest introduction if the list has DNS names. DNS servers cache answers for up to 30 s."""
+LITERAL_INTRODUCTION_SECONDS: Final = 5.0
+"""The longest introduction if the list has only IP addresses, so that no DNS cache can delay it."""
 _POLL_SECONDS: Final = 0.05
+"""How often a starting gate checks whether it has met all peers. The pod is not ready until then."""
 _MAX_HELLOS: Final = 16
-"""Hellos in progress. A starting gate in a large group would otherwise be too busy to read the replies in time."""
+"""The most hellos in progress. A starting gate in a large group would otherwise not read the replies in time."""
 _MAX_POD_LOOKUPS: Final = 2
+"""The most DNS lookups of unknown senders in progress. Any client can send a hello, so they need a bound."""
 _POD_LOOKUP_PAUSE_SECONDS: Final = 0.1
+"""The pause after each such lookup, which bounds their rate."""
 
 Resolver = Callable[[str], Awaitable[set[str]]]
 
@@ -73,10 +84,10 @@ class Discovery:
         *,
         resolver: Resolver = resolve,
     ) -> None:
-        self._literal = {Address(ip, each.port) for each in listed if (ip := _ip(each.host))}
-        self._named: dict[Address, set[str]] = {each: set() for each in listed if not _ip(each.host)}
-        self._failing: set[Address] = set()
-        self._subject = f"{members.own_id} {port}"
+        self._literal_addresses = {Address(ip, each.port) for each in listed if (ip := _canonical_ip(each.host))}
+        self._ips_by_name: dict[Address, set[str]] = {each: set() for each in listed if not _canonical_ip(each.host)}
+        self._failing_names: set[Address] = set()
+        self._hello_subject = f"{members.own_id} {port}"
         self._members = members
         self._link = link
         self._tasks = tasks
@@ -88,7 +99,7 @@ class Discovery:
     @property
     def failing(self) -> bool:
         """Whether a name did not resolve at the last attempt."""
-        return bool(self._failing)
+        return bool(self._failing_names)
 
     @property
     def introduced(self) -> bool:
@@ -100,14 +111,14 @@ class Discovery:
 
     def start(self) -> None:
         """Start the background work."""
-        for address in self._literal:
+        for address in self._literal_addresses:
             self._members.add(address, time.monotonic())
         self._tasks.start(self._keep_resolving())
         self._tasks.start(self._keep_checking())
         self._tasks.start(self._introduce())
 
     def wake(self) -> None:
-        """Look again at which hellos are due."""
+        """Make the background task check now which hellos are due."""
         self._wake.set()
 
     def greeted(self, subject: str, remote: str) -> bool:
@@ -124,7 +135,7 @@ class Discovery:
             for each in self._members:
                 if each.state is State.UNREACHABLE:
                     each.check_soon()
-            if self._named and remote not in self._looking_up and len(self._looking_up) < _MAX_POD_LOOKUPS:
+            if self._ips_by_name and remote not in self._looking_up and len(self._looking_up) < _MAX_POD_LOOKUPS:
                 self._looking_up.add(remote)
                 self._tasks.start(self._look_up_pod(sender))
         self.wake()
@@ -132,7 +143,7 @@ class Discovery:
 
     async def _introduce(self) -> None:
         try:
-            async with asyncio.timeout(INTRODUCTION_SECONDS if self._named else LITERAL_INTRODUCTION_SECONDS):
+            async with asyncio.timeout(INTRODUCTION_SECONDS if self._ips_by_name else LITERAL_INTRODUCTION_SECONDS):
                 while not await self._has_met_all():  # noqa: ASYNC110 (the result depends on other processes)
                     await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError:
@@ -143,25 +154,28 @@ class Discovery:
         self._members.complete = True
 
     async def _has_met_all(self) -> bool:
+        """Return whether no peer is pending, including those that one ready peer reports in addition."""
         if any(each.state is State.PENDING for each in self._members):
             return False
         ready = self._members.ready()
-        if not self._named or not ready:
-            return not self._named or self._members.has_own_address
+        if not self._ips_by_name:  # a list of IP addresses hides no gate
+            return True
+        if not ready:  # the gate seems to be alone, which it trusts only if the DNS answer is newer than its pod
+            return self._members.has_own_address
         # DNS can hide pods that start together from each other. Both ask after their peers have met them, so the
         # later one learns of the other.
         reply = await self._link.call(random.choice(ready), Call.LOCATE, PEERS)  # noqa: S311 (it only spreads load)
         if reply is None:
             return False
-        named = set()
+        reported = set()
         for text in reply.peers:
             with suppress(ValueError):
-                named.add(Address.parse(text))
-        for address in named:
-            if _ip(address.host) and self._members.at(address) is None:
+                reported.add(Address.parse(text))
+        for address in reported:
+            if _canonical_ip(address.host) and self._members.at(address) is None:
                 self._members.add(address, time.monotonic())
         for each in self._members:
-            if not each.id and each.address not in named:  # DNS still lists a pod that has terminated
+            if not each.id and each.address not in reported:  # DNS still lists a pod that has terminated
                 each.doubt_until = -math.inf
         self.wake()
         return all(each.state is not State.PENDING for each in self._members)
@@ -173,7 +187,7 @@ class Discovery:
         """
         label = sender.host.replace(".", "-").replace(":", "-")
         try:
-            for name in self._named:
+            for name in self._ips_by_name:
                 if name.port == sender.port and sender.host in await self._resolver(f"{label}.{name.host}"):
                     self._members.add(sender, time.monotonic())
                     self.wake()
@@ -183,23 +197,24 @@ class Discovery:
 
     async def _keep_resolving(self) -> None:
         while True:
-            await asyncio.gather(*map(self._resolve, self._named))
-            found = {Address(ip, name.port) for name, ips in self._named.items() for ip in ips}
-            self._members.replace(self._literal | found, time.monotonic())
+            await asyncio.gather(*map(self._resolve, self._ips_by_name))
+            found = {Address(ip, name.port) for name, ips in self._ips_by_name.items() for ip in ips}
+            self._members.replace(self._literal_addresses | found, time.monotonic())
             self.wake()
-            if not self._named:
+            if not self._ips_by_name:
                 return
             await asyncio.sleep(RESOLVE_SECONDS)
 
     async def _resolve(self, name: Address) -> None:
         if found := await self._resolver(name.host):
-            self._named[name] = found
-            self._failing.discard(name)
-        elif name not in self._failing:
-            self._failing.add(name)
+            self._ips_by_name[name] = found
+            self._failing_names.discard(name)
+        elif name not in self._failing_names:
+            self._failing_names.add(name)
             log.warning("The name %s in --peers does not resolve. The gate keeps its peers and retries.", name.host)
 
     async def _keep_checking(self) -> None:
+        """Send each hello when it is due, and regularly one to the ready peer that was checked longest ago."""
         health_check_at = 0.0
         while True:
             self._wake.clear()
@@ -214,7 +229,8 @@ class Discovery:
                     continue
                 if peer.check_at <= now:
                     self._checking.add(peer)
-                    peer.checked_at, peer.check_at = now, math.inf
+                    peer.checked_at = now
+                    peer.check_at = math.inf
                     self._tasks.start(self._check(peer))
                 next_at = min(next_at, peer.check_at)
             with suppress(TimeoutError):
@@ -223,13 +239,13 @@ class Discovery:
 
     async def _check(self, peer: Peer) -> None:
         try:
-            await self._link.call(peer, Call.HELLO, self._subject)
+            await self._link.call(peer, Call.HELLO, self._hello_subject)
         finally:
             self._checking.discard(peer)
             self.wake()
 
 
-def _ip(host: str) -> str:
+def _canonical_ip(host: str) -> str:
     """Return the canonical form of an IP address, or an empty string for a name."""
     try:
         return str(ipaddress.ip_address(host))

@@ -1,7 +1,10 @@
-"""The replies of a gate to its peers.
+"""Replies to the calls of peers, which `protocol.Call` lists.
 
 Invariant: a call never reaches the agent, and a request with an unknown key changes nothing. No reply waits for
 another gate, so two gates that call each other cannot block.
+
+Example: a known peer sends an offer while this pod has a free worker. The gate checks that its agent still listens,
+reserves the worker, and replies with a ticket. The same offer with an unknown key gets status 403.
 """
 
 from __future__ import annotations
@@ -24,9 +27,15 @@ from agentscaler_gate.peers.sessions import Session, Sessions
 class Endpoint:
     """Answers calls and checks keys.
 
-    `status` returns a reply that describes this gate, and `confirm_agent` makes sure that its agent still listens.
-    `takes_runs` returns whether its pod is fit for the runs of others, however busy it is. `keeps_pace` is
-    `Pace.admits`.
+    Args:
+        members: The peers.
+        discovery: Handles the hellos.
+        reservations: The workers that are reserved for peers.
+        sessions: The sessions of this pod.
+        status: Returns a reply that describes this gate.
+        takes_runs: Returns whether this pod is fit for the runs of others, however busy it is.
+        keeps_pace: Returns False if this pod ends its runs suspiciously sooner than the sender. See `Pace.admits`.
+        confirm_agent: Checks whether the agent still listens.
     """
 
     def __init__(
@@ -56,7 +65,8 @@ class Endpoint:
         key = request.headers.get(protocol.KEY)
         if call is None and key is None:
             return None
-        subject, own_id = request.headers.get(protocol.SUBJECT, ""), self._members.own_id
+        subject = request.headers.get(protocol.SUBJECT, "")
+        own_id = self._members.own_id
         if call is Call.HELLO:
             known = self._discovery.greeted(subject, request.remote or "")
             return _response(Reply(own_id, knows_sender=known, leaving=self._status().leaving))
@@ -65,41 +75,47 @@ class Endpoint:
             rejection.set_status(403)
             rejection.headers[protocol.REFUSED] = own_id
             return rejection
-        if call is None:
+        if call is None:  # a forwarded request from a known peer
             return None
-        if call is Call.RELEASE and subject == protocol.LEAVING:
-            sender.leaving = True
-        elif (
-            call is not Call.RELEASE
-            and self._may_have_worker(call, subject)
-            and not self._sessions.owns(Session(subject))
-        ):
-            await self._confirm_agent()  # the reply may attract a run
+        if call is Call.RELEASE:
+            if subject == protocol.LEAVING:
+                sender.leaving = True
+        elif self._may_have_worker(call, subject) and not self._sessions.owns(Session(subject)):
+            await self._confirm_agent()  # the reply may attract a new run or session, so it must be up to date
         return _response(self._reply(call, subject, request.headers.get(protocol.USUAL, "")))
 
     def _may_have_worker(self, call: Call, subject: str) -> bool:
-        """A pod with a queue can still have a spare worker for another client, and must learn of that client."""
-        return self._takes_runs() if call is Call.OFFER and Offer.decode(subject).client else self._status().free
+        """Return whether this pod could have a worker for the sender.
+
+        A pod with a queue can still have a spare worker for another client. An offer that names a client therefore
+        reaches the limiter, which also learns of that client in this way.
+        """
+        if call is Call.OFFER and Offer.decode(subject).client:
+            return self._takes_runs()
+        return self._status().free
 
     def _reply(self, call: Call, subject: str, usual: str) -> Reply:
+        """Carry out a call of a known peer. The reply describes this gate as it is afterwards."""
+        if call is Call.LOCATE:
+            return self._list_peers() if subject == protocol.PEERS else self._describe_session(Session(subject))
+        ticket = ""
         if call is Call.RELEASE:
             self._reservations.release(subject)
-        ticket = ""
-        if call is Call.OFFER and self._may_have_worker(call, subject) and self._keeps_pace(usual):
+        elif call is Call.OFFER and self._may_have_worker(call, subject) and self._keeps_pace(usual):
             offer = Offer.decode(subject)
-            ticket = self._reservations.reserve(
-                math.inf if offer.fewer_than is None else offer.fewer_than, offer.client, has_batch=offer.has_batch
-            )
-        if call is not Call.LOCATE:
-            return replace(self._status(), ticket=ticket)
-        if subject == protocol.PEERS:
-            now = time.monotonic()
-            alive = (each for each in self._members if each.state in (State.READY, State.PENDING) or each.in_doubt(now))
-            return replace(self._status(), peers=tuple(str(each.address) for each in alive if not each.leaving))
-        unconfirmed = self._sessions.is_unconfirmed(Session(subject))
-        return replace(
-            self._status(), owns=unconfirmed or self._sessions.owns(Session(subject)), unconfirmed=unconfirmed
-        )
+            fewer_than = math.inf if offer.fewer_than is None else offer.fewer_than
+            ticket = self._reservations.reserve(fewer_than, offer.client, has_batch=offer.has_batch)
+        return replace(self._status(), ticket=ticket)
+
+    def _list_peers(self) -> Reply:
+        """Name the peers that may own sessions, so that a starting gate can meet them."""
+        now = time.monotonic()
+        alive = (peer for peer in self._members if peer.state in (State.READY, State.PENDING) or peer.in_doubt(now))
+        return replace(self._status(), peers=tuple(str(peer.address) for peer in alive if not peer.leaving))
+
+    def _describe_session(self, session: Session) -> Reply:
+        unconfirmed = self._sessions.is_unconfirmed(session)
+        return replace(self._status(), owns=unconfirmed or self._sessions.owns(session), unconfirmed=unconfirmed)
 
 
 def _response(reply: Reply) -> web.Response:

@@ -37,8 +37,11 @@ from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.run_queue import Admission
 
 _POLL_SECONDS: Final = 0.1
+"""How often a drain checks whether the forwarded runs and the use of sessions have ended."""
 _LEAVE_SECONDS: Final = 0.5
+"""How long a stopping gate waits for its peers to confirm. It is short, because it delays the shutdown."""
 _JOB_SEARCH_SECONDS: Final = 0.25
+"""The longest search for a job's pod if the gate has never seen a job. It delays an ordinary 404."""
 
 
 class Group:
@@ -70,14 +73,18 @@ class Group:
         self._agent = agent
         self._left = False
         self.affinity = Affinity(sessions)
-        self._members = members = Members(digest(key))
-        self._tasks = tasks = Tasks()
+        members = Members(digest(key))
+        self._members = members
+        tasks = Tasks()
+        self._tasks = tasks
         self._reservations = Reservations(runtime)
         self._health = Health()
         self.pace = Pace()
         self.readiness = Readiness()
-        self.link = link = Link(key, members)
-        self.discovery = discovery = Discovery(listed, port, members, link, tasks)
+        link = Link(key, members)
+        self.link = link
+        discovery = Discovery(listed, port, members, link, tasks)
+        self.discovery = discovery
         self.endpoint = Endpoint(
             members,
             discovery,
@@ -104,7 +111,7 @@ class Group:
         )
         self._scout = Scout(members, lambda: runtime.settings.measurement.horizon_seconds, self._accepting)
         self.early_offers = EarlyOffers(runtime, members, self.offers, tasks, self._scout)
-        link.on_change = self._changed
+        link.on_change = self._on_peer_changed
 
     async def __aenter__(self) -> Self:
         return self
@@ -146,20 +153,22 @@ class Group:
         """Record the outcome of a run in this pod."""
         if (succeeded := is_success(status)) is not None:
             self._health.record(succeeded=succeeded, now=time.monotonic())
-        self._note_refusal(self._members.own_id, status)
+        self._pause_scout_if_refused(self._members.own_id, status)
 
     def ran_at(self, peer: Peer, status: int) -> None:
         """Record the outcome of a run that a peer has taken."""
         self.offers.ended(peer, is_success(status))
-        self._note_refusal(peer.id, status)
+        self._pause_scout_if_refused(peer.id, status)
 
     async def owner_of_job(self, target: str) -> Peer | None:
         """Return the peer whose agent has issued an ID in a URL. Until the gate has seen a job, it looks briefly."""
-        count, seconds = (None, None) if self.affinity.has_seen_jobs else (1, _JOB_SEARCH_SECONDS)
+        has_seen_jobs = self.affinity.has_seen_jobs
+        max_ids = None if has_seen_jobs else 1
+        seconds = None if has_seen_jobs else _JOB_SEARCH_SECONDS
         with suppress(OwnerSilentError, TimeoutError):
             async with asyncio.timeout(seconds):
-                for each in handles.ids_in(target)[:count]:
-                    if (peer := await self.locator.locate(handle_key(each))) is not None:
+                for job_id in handles.ids_in(target)[:max_ids]:
+                    if (peer := await self.locator.locate(handle_key(job_id))) is not None:
                         return peer
         return None
 
@@ -189,7 +198,7 @@ class Group:
                 return
             await asyncio.sleep(_POLL_SECONDS)
 
-    def _note_refusal(self, gate: str, status: int | None) -> None:
+    def _pause_scout_if_refused(self, gate: str, status: int | None) -> None:
         # An agent that refuses at once never fills the scout, so it would attract and fail every new run.
         if status in REFUSAL_STATUSES and self._runtime.settings.workers.trial_concurrent is not None:
             self._scout.pause(gate)
@@ -206,7 +215,7 @@ class Group:
             self._members.own_id, accepting=self._accepting(), free=self.is_free, runs=runs, leaving=self.has_left
         )
 
-    def _changed(self, peer: Peer) -> None:
+    def _on_peer_changed(self, peer: Peer) -> None:
         self.discovery.wake()
         if peer.state is State.READY:
             self.offers.prefer(peer)

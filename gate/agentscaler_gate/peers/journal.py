@@ -18,8 +18,10 @@ from typing import Final, TextIO
 from agentscaler_gate.peers.protocol import digest
 
 DIRECTORY: Final = Path("/dev/shm")  # noqa: S108 (the file's owner is checked)
-MAX_LINES, KEPT_LINES = 60_000, 50_000
-"""The size at which the file is rewritten, and its largest size afterwards. A gate keeps up to 45,000 keys."""
+MAX_LINES: Final = 60_000
+"""The size at which the file is rewritten. The distance to `KEPT_LINES` keeps rewrites rare."""
+KEPT_LINES: Final = 50_000
+"""The most keys that a rewrite keeps. That is enough for the 45,000 that a gate can own."""
 _LINE: Final = re.compile(r"[a-z]+:[0-9a-f]{32}")
 
 log = logging.getLogger(__name__)
@@ -57,7 +59,8 @@ class Journal:
                 keys = [key]
                 if self._lines >= MAX_LINES:
                     file.truncate(0)
-                    self._lines, keys = 0, [*all_keys()[-KEPT_LINES:], key]
+                    self._lines = 0
+                    keys = [*all_keys()[-KEPT_LINES:], key]
                 file.write("".join(f"{each}\n" for each in keys))
             self._lines += len(keys)
         except OSError as error:

@@ -1,7 +1,13 @@
-"""The search for free workers at peers while runs are waiting.
+"""Looks for free workers at peers while runs are waiting in this pod.
+
+Question: which peer can start one of the queued runs now? An *offer* asks one peer to reserve a worker. The gate sends
+offers in *rounds* of a few peers. If a peer accepts, the limiter hands it the next queued run that may move.
 
 Invariant: a run keeps its place in the local queue until a peer has reserved a worker, so a slow peer delays no run. An
 offer names at most a client and no run, so the rate of declined offers does not depend on the queue's length.
+
+Example: all pods are full. The gate asks 3 peers, pauses for 0.02 s, and asks the next 3. After 1 s of declined offers
+the pause is 0.1 s, and from 2 s on it is 0.2 s.
 """
 
 from __future__ import annotations
@@ -25,12 +31,15 @@ from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_runtime.limiter import WorkerLimiter
 
 PEERS_PER_ROUND: Final = 3
+"""The most peers that are asked between two pauses. It bounds the offers of a gate, however large the group is."""
 _CLIENTS_PER_PEER: Final = 3
 """The most offers to one peer in a round. A peer with a free worker can also decline all clients, as in an outage."""
 _REPLY_SECONDS: Final = 0.05
 """How long an offer may take before the next peer is asked. A later acceptance is still used."""
 _MIN_PAUSE_SECONDS: Final = 0.02
+"""The pause after the first declined rounds. It is short, because a worker can become free at any moment."""
 MAX_PAUSE_SECONDS: Final = 0.2
+"""The longest pause between two rounds. A longer one would save calls, but leave a peer's free worker unused."""
 
 log = logging.getLogger(__name__)
 
@@ -52,8 +61,15 @@ def pause_seconds(declined_seconds: float) -> float:
 class Offers:
     """Hands queued runs over to peers. It does nothing while the queue is empty.
 
-    `preferred` returns `workers.preferredConcurrent`, and `longest_run` the seconds that a run has recently taken.
-    `usual` is `Pace.usual`.
+    Args:
+        limiter: Holds this pod's queue.
+        members: The peers.
+        link: Sends the offers.
+        tasks: Owns the background work.
+        metrics: Counts the offers and the ejections.
+        preferred: Returns `workers.preferredConcurrent`.
+        longest_run: Returns the seconds that the longest recent run has taken.
+        usual: Describes how long the runs of a route take in this pod. See `Pace.usual`.
     """
 
     def __init__(
@@ -76,28 +92,36 @@ class Offers:
         self._link = link
         self._tasks = tasks
         self._metrics = metrics
-        self._queued = asyncio.Event()
-        self._turns: deque[Peer] = deque()
+        self._run_was_queued = asyncio.Event()
+        self._rotation: deque[Peer] = deque()
+        """The peers that are left in the current pass through all of them."""
         self._promising: list[Peer] = []
         """The peers that are likely to have free workers, with the latest addition first."""
-        self._asked: set[Peer] = set()
+        self._awaiting_reply: set[Peer] = set()
+        """The peers with an offer in progress. They get no second one meanwhile."""
 
     def start(self) -> None:
         """Start the background work."""
-        self._limiter.on_movable = self._queued.set
+        self._limiter.on_movable = self._run_was_queued.set
         self._tasks.start(self._keep_offering())
 
     def prefer(self, peer: Peer) -> None:
         """Ask a peer first, because it is likely to have free workers."""
-        self._promising = [peer, *(each for each in self._promising if each is not peer and each.state is State.READY)]
+        others = [other for other in self._promising if other is not peer and other.state is State.READY]
+        self._promising = [peer, *others]
 
     def is_healthy(self, peer: Peer) -> bool:
         """Return whether a peer may get offers."""
-        return peer.health.takes_runs(time.monotonic(), self._longest_run() if peer.health.unanswered else math.inf)
+        longest_run_seconds = self._longest_run() if peer.health.unanswered else math.inf
+        return peer.health.takes_runs(time.monotonic(), longest_run_seconds)
 
     def sent(self, peer: Peer) -> Callable[[int | None], None]:
-        """Note that a run is on its way to a peer. Call the result at its headers, or with None if its client left."""
-        health, sent_at = peer.health, time.monotonic()
+        """Record that a run is on its way to a peer.
+
+        Call the result with the status of the response, or with None if the client has left before it.
+        """
+        health = peer.health
+        sent_at = time.monotonic()
         health.unanswered.append(sent_at)
 
         def answered(status: int | None) -> None:
@@ -122,7 +146,10 @@ class Offers:
         """Send one offer. With `fewer_than`, the peer accepts only if it has fewer runs."""
         offer = Offer(fewer_than, client, self._limiter.queue.has_batch(client))
         reply = await self._link.call(peer, Call.OFFER, offer.encode(), self._usual(route))
-        self._metrics.offers.labels("failed" if reply is None else "accepted" if reply.ticket else "declined").inc()
+        if reply is None:
+            self._metrics.offers.labels("failed").inc()
+        else:
+            self._metrics.offers.labels("accepted" if reply.ticket else "declined").inc()
         return reply
 
     def release(self, grant: Grant) -> None:
@@ -132,55 +159,61 @@ class Offers:
 
     async def _keep_offering(self) -> None:
         while True:
-            await self._queued.wait()
+            await self._run_was_queued.wait()
             accepted_at = time.monotonic()
             while self._limiter.has_movable:
                 if await self._round():
                     accepted_at = time.monotonic()
                 else:
                     await asyncio.sleep(pause_seconds(time.monotonic() - accepted_at))
-            self._queued.clear()
+            self._run_was_queued.clear()
 
     async def _round(self) -> bool:
         """Ask a few peers, one after the other. Return whether one of them took a run."""
         tried: set[Peer] = set()
-        while len(tried) < PEERS_PER_ROUND and self._limiter.has_movable and (peer := self._next(tried)):
+        while len(tried) < PEERS_PER_ROUND and self._limiter.has_movable and (peer := self._next_peer(tried)):
             tried.add(peer)
-            self._asked.add(peer)
+            self._awaiting_reply.add(peer)
             if peer in self._promising:
                 self._promising.remove(peer)
             done, _ = await asyncio.wait([self._tasks.start(self._offer(peer))], timeout=_REPLY_SECONDS)
-            if any(each.exception() is None and each.result() for each in done):
+            if any(offer.exception() is None and offer.result() for offer in done):
                 return True
         return False
 
-    def _next(self, tried: set[Peer]) -> Peer | None:
+    def _next_peer(self, tried: set[Peer]) -> Peer | None:
         """Return the least loaded of the promising peers, or else the next of all peers."""
 
         def usable(peer: Peer) -> bool:
-            return peer.state is State.READY and peer not in self._asked and peer not in tried and self.is_healthy(peer)
+            return (
+                peer.state is State.READY
+                and peer not in self._awaiting_reply
+                and peer not in tried
+                and self.is_healthy(peer)
+            )
 
         best = min(filter(usable, self._promising), key=lambda each: each.runs, default=None)
         if best is not None and (tried or best.runs < self._preferred()):
             return best
         # Before a peer is filled beyond the preferred number, one other peer can show that it has fewer runs.
-        return self._next_turn(lambda each: usable(each) and each not in self._promising) or best
+        return self._next_in_rotation(lambda each: usable(each) and each not in self._promising) or best
 
-    def _next_turn(self, usable: Callable[[Peer], bool]) -> Peer | None:
+    def _next_in_rotation(self, usable: Callable[[Peer], bool]) -> Peer | None:
         """Go through the peers in random order, so that a single free one is found within one pass."""
-        for _ in range(2):
-            while self._turns:
-                if usable(peer := self._turns.popleft()):
+        for _ in range(2):  # the rest of the current pass, and then a new one
+            while self._rotation:
+                if usable(peer := self._rotation.popleft()):
                     return peer
             ready = self._members.ready()
-            self._turns.extend(random.sample(ready, len(ready)))
+            self._rotation.extend(random.sample(ready, len(ready)))
         return None
 
     async def _offer(self, peer: Peer) -> bool:
+        """Make an offer to a peer, and hand a run over if it accepts. Return whether it has accepted."""
         try:
             reply, client = await self._ask_for_a_client(peer)
         finally:
-            self._asked.discard(peer)
+            self._awaiting_reply.discard(peer)
         if reply is None or not reply.ticket:
             return False
         grant = Grant(peer, reply.ticket)
@@ -191,12 +224,16 @@ class Offers:
         return True
 
     async def _ask_for_a_client(self, peer: Peer) -> tuple[Reply | None, str]:
-        """Ask for the next client, and for those behind it while the peer keeps a free worker from their batches."""
-        declined: list[str] = []
-        while (waiter := self._limiter.queue.next_movable(without=declined)) is not None:
+        """Ask for a worker for the next run's client. Return the last reply, and the client that it is for.
+
+        A peer with a fair queue keeps its spare worker from a client with a batch, but may give it to another client.
+        """
+        asked_for: list[str] = []
+        while (waiter := self._limiter.queue.next_movable(without=asked_for)) is not None:
             client = waiter.admission.client
             reply = await self.ask(peer, client=client, route=waiter.admission.route)
-            declined.append(client)
-            if not client or reply is None or reply.ticket or not reply.free or len(declined) == _CLIENTS_PER_PEER:
+            asked_for.append(client)
+            declined_despite_free_worker = reply is not None and not reply.ticket and reply.free
+            if not client or not declined_despite_free_worker or len(asked_for) == _CLIENTS_PER_PEER:
                 return reply, client
         return None, ""

@@ -100,7 +100,8 @@ class Reply:
             return None
         match value:
             case {"agentscaler": version, "id": str(gate), "ticket": str(ticket)} if version == VERSION and gate:
-                runs, peers = value.get("runs"), value.get("peers")
+                runs = value.get("runs")
+                peers = value.get("peers")
                 return cls(
                     gate,
                     ticket=ticket,

@@ -39,7 +39,8 @@ class Readiness:
     def probe(self, status: Callable[[], int | None]) -> Iterator[None]:
         """Track one probe. At its end, `status` returns the agent's status code, or None if it did not respond."""
         if not self._was_probed:  # as for the kubelet, a pod with a probe is not ready before its first success
-            self._was_probed, self._failed_at = True, self._clock()
+            self._was_probed = True
+            self._failed_at = self._clock()
         try:
             yield
         finally:

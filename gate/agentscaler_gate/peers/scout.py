@@ -48,7 +48,8 @@ class Scout:
 
     def current(self) -> str | None:
         """Return the ID of the scout, which can be this gate's own, or None if no pod should try more now."""
-        now, members = self._clock(), self._members
+        now = self._clock()
+        members = self._members
         if now < self._paused_until:
             return None
         self._absent_until = {gate: until for gate, until in self._absent_until.items() if now < until}

@@ -1,8 +1,14 @@
-"""The sessions that this pod owns. No I/O.
+"""Recognizes the session of a request, and records the sessions that this pod owns. No I/O.
+
+Question: is this session's state in this pod's agent? If so, the pod *owns* it, and peers send its requests here.
+An owned session is *active* once the agent has served it, and *inactive* before that and after it has ended.
 
 Invariant: the pod owns a session from before its client can know the ID, and ownership ends only when the table is
 full. An MCP session is never claimed on the word of a client alone, because it may exist in a pod that was not found.
 After a restart of the gate, the sessions in its journal are *unconfirmed*: another pod may have taken them meanwhile.
+
+Example: the agent answers `initialize` with a new `Mcp-Session-Id`, which makes the session active. After 600 s without
+a request, it no longer counts in `agent_sessions`. A successful DELETE makes it inactive. The pod owns it throughout.
 """
 
 from __future__ import annotations
@@ -27,17 +33,25 @@ from agentscaler_gate.protocols.sse_sessions import SseSession, session_key
 from agentscaler_runtime.json_rpc import Message
 
 MCP_HEADER: Final = "mcp-session-id"
+"""The header in which MCP's Streamable HTTP transport names a session."""
 IDLE_SECONDS: Final = 600.0
+"""How long an unused session counts as live. Clients often leave without ending their session."""
 MAX_LIVE: Final = 20_000
+"""The most active sessions, and the most handles. It bounds the memory, and the least recently used go first."""
 MAX_INACTIVE: Final = 5_000
+"""The most inactive sessions. They have their own bound, so that rejected requests cannot displace active ones."""
 _SSE_PARAMETER: Final = re.compile(r"[?&]session_?id=", re.IGNORECASE)
 """How the MCP SDKs name the session in the message URL of the HTTP+SSE transport."""
 _NO_SESSION: Final = nullcontext()
+"""The context of a request without a session. It is shared, which saves an object for each such request."""
 _MAX_SSE_KEY: Final = 1_024
+"""The longest key of an HTTP+SSE session, in characters. It is not hashed, and peers send it in a header."""
 _HEADER_NAME: Final = re.compile(r"[!#$%&'*+.^_`|~0-9a-z-]+")
+"""A valid header name in lower case."""
 _RESERVED_HEADER: Final = re.compile(
     r"host|connection|keep-alive|expect|te|trailer|transfer-encoding|upgrade|(content|proxy|agentscaler)-.*"
 )
+"""The headers that describe the message or the connection, and those of the gates."""
 
 
 def is_session_header(name: str) -> bool:
@@ -109,14 +123,15 @@ class Sessions:
         self._idle_seconds = idle_seconds
         self._clock = clock
         self._used_at: OrderedDict[Session, float] = OrderedDict()
-        # Ended or never served. They have their own bound, so that rejected requests cannot displace live sessions.
+        """The active sessions with the time of their last use, least recently used first."""
         self._inactive: OrderedDict[Session, None] = OrderedDict()
-        self._open: Counter[Session] = Counter()
+        """The sessions that have ended, or that the agent has not served yet."""
+        self._open_requests: Counter[Session] = Counter()
         self._stream_used_at = -math.inf
         self.streams: dict[str, SseSession] = {}
         live = prometheus_client.Gauge("agent_sessions", "Number of live sessions in this pod.", registry=registry)
         live.set_function(self.live)
-        self._created = prometheus_client.Counter(
+        self._created_total = prometheus_client.Counter(
             "agent_sessions_created", "Sessions with a session header that this pod has served.", registry=registry
         )
         self.requests = prometheus_client.Counter(
@@ -127,11 +142,12 @@ class Sessions:
 
     def named_in(self, headers: Mapping[str, str]) -> list[Session]:
         """Return the sessions in the case-insensitive headers of a request or response, with MCP's first."""
-        return [
-            Session(f"{SessionType.MCP if name == MCP_HEADER else SessionType.CUSTOM}:{digest(f'{name}:{value}')}")
-            for name in self._headers
-            if (value := headers.get(name))
-        ]
+        sessions = []
+        for name in self._headers:
+            if value := headers.get(name):
+                kind = SessionType.MCP if name == MCP_HEADER else SessionType.CUSTOM
+                sessions.append(Session(f"{kind}:{digest(f'{name}:{value}')}"))
+        return sessions
 
     def of_request(self, headers: Mapping[str, str], target: str, messages: Sequence[Message]) -> Session | None:
         """Return the session that a request belongs to."""
@@ -140,7 +156,9 @@ class Sessions:
         if not messages and not self.streams:
             return None
         key = session_key(target)
-        if len(key) <= _MAX_SSE_KEY and (key in self.streams or (messages and names_sse_session(target))):
+        # The stream of an HTTP+SSE session can be open here. If it is in another pod, only the URL's form shows that.
+        is_sse_message = key in self.streams or (bool(messages) and names_sse_session(target))
+        if is_sse_message and len(key) <= _MAX_SSE_KEY:
             return Session(f"{SessionType.SSE}:{quote(key, errors='surrogateescape')}")
         handle = handles.of_messages(messages, headers)
         return None if handle is None else handle_key(handle)
@@ -157,7 +175,7 @@ class Sessions:
 
     def issued(self, handle: Session) -> None:
         """Record that the agent has named a handle. Call this before the client gets it."""
-        self._record(handle)
+        self._add_to_journal(handle)
         self._handles[handle] = None
         self._handles.move_to_end(handle)
         if len(self._handles) > MAX_LIVE:
@@ -167,11 +185,11 @@ class Sessions:
         """Return the number of sessions that have not ended, and are open or were used recently."""
         since = self._clock() - self._idle_seconds
         recent = sum(1 for _ in takewhile(lambda at: at > since, reversed(self._used_at.values())))
-        only_open = sum(self._used_at.get(each, math.inf) <= since for each in self._open)
-        return recent + only_open + len(self.streams)
+        only_held_by_open_request = sum(self._used_at.get(each, math.inf) <= since for each in self._open_requests)
+        return recent + only_held_by_open_request + len(self.streams)
 
     def may_be_live(self, unused_seconds: float) -> bool:
-        """Return whether a session has not ended, and would be live if it was used that long ago."""
+        """Return whether the pod has an active session, and has been unused too briefly for that to count as idle."""
         return bool(self._used_at) and unused_seconds < self._idle_seconds
 
     def unused_seconds(self) -> float:
@@ -188,20 +206,20 @@ class Sessions:
         self.requests.labels("local").inc()
         if session.kind == SessionType.CUSTOM and not self.owns(session):
             self._deactivate(session)  # claimed now, so that concurrent first requests end up in one pod
-        self._open[session] += 1
-        self._touch(session)
+        self._open_requests[session] += 1
+        self._mark_used(session)
         try:
             yield
         finally:
-            self._touch(session)
-            self._open[session] -= 1
-            if not self._open[session]:
-                del self._open[session]
+            self._mark_used(session)
+            self._open_requests[session] -= 1
+            if not self._open_requests[session]:
+                del self._open_requests[session]
 
     def responded(self, session: Session | None, method: str, status: int, headers: Mapping[str, str]) -> None:
         """Record the agent's response headers. Call this before the client gets them."""
-        ends = status == 404 or (method == "DELETE" and status < 300)
-        if session is not None and session.kind == SessionType.MCP and ends:
+        has_ended = status == 404 or (method == "DELETE" and status < 300)
+        if session is not None and session.kind == SessionType.MCP and has_ended:
             if self.owns(session):
                 self._deactivate(session)
         elif status < 400:
@@ -209,27 +227,27 @@ class Sessions:
                 if each is not None and each.kind in (SessionType.MCP, SessionType.CUSTOM):
                     self._activate(each)
 
-    def _touch(self, session: Session) -> None:
+    def _mark_used(self, session: Session) -> None:
         if session in self._used_at:
             self._activate(session)
         elif session.kind == SessionType.SSE and self.owns(session):
             self._stream_used_at = self._clock()
 
-    def _record(self, session: Session) -> None:
+    def _add_to_journal(self, session: Session) -> None:
         if self._journal is not None and not self.owns(session):
             self._journal.add(session, lambda: (*self._unconfirmed, *self._inactive, *self._handles, *self._used_at))
 
     def _activate(self, session: Session) -> None:
-        self._record(session)
+        self._add_to_journal(session)
         if self._used_at.pop(session, None) is None:
-            self._created.inc()
+            self._created_total.inc()
             self._inactive.pop(session, None)
         self._used_at[session] = self._clock()
         if len(self._used_at) > MAX_LIVE:
             self._used_at.popitem(last=False)
 
     def _deactivate(self, session: Session) -> None:
-        self._record(session)
+        self._add_to_journal(session)
         self._used_at.pop(session, None)
         self._inactive[session] = None
         if len(self._inactive) > MAX_INACTIVE:

@@ -16,7 +16,8 @@ class Frames:
     def __init__(self, on_data: Callable[[int, bool], None]) -> None:
         self._on_data = on_data
         self._header = b""
-        self._size = self._remaining = 0
+        self._size = 0
+        self._remaining = 0
         self._is_data = False
 
     @property
@@ -26,33 +27,45 @@ class Frames:
 
     def feed(self, data: bytes) -> None:
         """Process the next bytes of the connection."""
-        at = 0
+        offset = 0
         if self._remaining and self._is_data:
             self._on_data(self._size, False)
-        while at < len(data):
+        while offset < len(data):
             if self._remaining:
-                skipped = min(self._remaining, len(data) - at)
+                skipped = min(self._remaining, len(data) - offset)
                 self._remaining -= skipped
-                at += skipped
+                offset += skipped
                 continue
             missing = _header_bytes(self._header) - len(self._header)
-            self._header += data[at : at + missing]
-            at += missing
+            self._header += data[offset : offset + missing]
+            offset += missing
             if len(self._header) == _header_bytes(self._header):
-                self._begin()
+                self._begin_payload()
 
-    def _begin(self) -> None:
-        header, self._header = self._header, b""
-        length = header[1] & 0x7F
-        self._size = self._remaining = (
-            length if length < 126 else int.from_bytes(header[2 : 4 if length == 126 else 10])
-        )
-        self._is_data = not header[0] & 0x08  # close, ping and pong have this bit
+    def _begin_payload(self) -> None:
+        """Start the payload of a frame whose header is complete."""
+        header = self._header
+        self._header = b""
+        self._size = _payload_bytes(header)
+        self._remaining = self._size
+        is_control = header[0] & 0x08  # close, ping and pong have this bit in their opcode
+        self._is_data = not is_control
         if self._is_data:
             self._on_data(self._size, True)
 
 
+def _payload_bytes(header: bytes) -> int:
+    """Return the size of a frame's payload. The values 126 and 127 mean that it follows in 2 or 8 bytes."""
+    length = header[1] & 0x7F
+    if length < 126:
+        return length
+    return int.from_bytes(header[2:4] if length == 126 else header[2:10])
+
+
 def _header_bytes(header: bytes) -> int:
+    """Return the size of a frame's header, as far as its beginning shows it. The second byte determines it."""
     if len(header) < 2:
         return 2
-    return 2 + {126: 2, 127: 8}.get(header[1] & 0x7F, 0) + (4 if header[1] & 0x80 else 0)
+    length_bytes = {126: 2, 127: 8}.get(header[1] & 0x7F, 0)
+    mask_bytes = 4 if header[1] & 0x80 else 0
+    return 2 + length_bytes + mask_bytes

@@ -17,15 +17,22 @@ from agentscaler_runtime.json_rpc import Message
 MAX_LENGTH: Final = 128
 """A longer handle is known by its beginning."""
 MCP_MEMBERS: Final = ("requestState", "taskId")
+"""The members in which MCP messages carry a handle."""
 
 _MCP_HANDLE: Final = re.compile(rb'"(?:requestState|taskId)"\s*:\s*"([^"\\]{1,128}+)(?=.)', re.DOTALL)
+"""Such a member in a response. The lookahead rejects a value that the end of a chunk may have cut off."""
 _OVERLAP_BYTES: Final = MAX_LENGTH + 64
+"""The end of a chunk that is searched again with the next one. It fits a handle with its member's name."""
 _JOB_HEADERS: Final = ("Location", "Content-Location", "Operation-Location")
+"""The headers in which a 202 response names the URL of its job."""
 _JOB_MEMBER: Final = re.compile(r"id|job|task|.*(_id|Id|ID|url|Url|URL|uri|Uri|location|href)")
+"""The names of the JSON members of a 202 response that can hold a job's ID or URL."""
 _MAX_JOB_BYTES: Final = 4_096
+"""The largest body of a 202 response that is examined. It is parsed again with each chunk, so it is small."""
 _ID: Final = re.compile(r"(?!v[0-9]\w{0,7}\Z)(?=.*[0-9]|.{16}).{1,128}")
-"""Has a digit or is long, and is not an API version."""
+"""A text that looks like an ID: it has a digit or at least 16 characters, and is not an API version."""
 _MAX_IDS: Final = 3
+"""The most IDs that are taken from one URL. Each can cost a search among the peers."""
 
 
 def of_messages(messages: Sequence[Message], headers: Mapping[str, str]) -> str | None:
@@ -42,9 +49,12 @@ def of_messages(messages: Sequence[Message], headers: Mapping[str, str]) -> str 
 def ids_in(url: str) -> list[str]:
     """Return the last few path segments and query values of a URL that look like IDs, the last one first."""
     path, _, query = url.partition("?")
-    segments = path.split("/")[3 if "://" in path else 0 :]
-    parts = map(unquote, [*segments, *(each.partition("=")[2] for each in query.split("&"))])
-    return [each for each in parts if _ID.fullmatch(each)][: -_MAX_IDS - 1 : -1]
+    segments = path.split("/")
+    if "://" in path:
+        segments = segments[3:]  # without the scheme and the host
+    query_values = [parameter.partition("=")[2] for parameter in query.split("&")]
+    ids = [part for part in map(unquote, segments + query_values) if _ID.fullmatch(part)]
+    return list(reversed(ids[-_MAX_IDS:]))
 
 
 def mcp_reader(found: Callable[[str], None]) -> Callable[[bytes], None]:

@@ -1,6 +1,13 @@
 """Decides whether the body of a 200 response is an answer that is worth replaying.
 
-It is one only in a known format, with a finish reason that is known to mean success, and with content.
+Question: has the model finished a usable answer? A cache would repeat a truncated, empty or failed one for every later
+call, although a new attempt could succeed.
+
+Invariant: a response is stored only if it has a known format and has content. A generation also needs a finish reason
+that is known to mean success, for each of its *choices*, which are the alternative answers in one response.
+
+Example: a chat completion with text and `"finish_reason": "stop"` is stored. With the reason `length`, it is skipped as
+`UNFINISHED`. With `stop` but only blank text, it is skipped as `EMPTY`.
 """
 
 from __future__ import annotations
@@ -37,21 +44,30 @@ _PARTS: Final = frozenset(
 _SOURCES: Final = frozenset({"annotations", "citations", "search_results", "executed_tools", "groundingMetadata"})
 """Members with which a provider reports that it has searched or has run a tool."""
 _CONTAINERS: Final = ("message", "delta", "content", "parts", "output", "content_block", "tool_calls", "function")
+"""The members that can have further content below them."""
 _TEXTS: Final = ("text", "content", "response", "name", "arguments", "partial_json")
+"""The members whose string value is content."""
 _CALLS: Final = ("input", "arguments", "function_call", "functionCall")
+"""The members that hold a tool call or its arguments."""
 _REASONS: Final = ("finish_reason", "finishReason", "stop_reason", "done_reason")
+"""The names of the finish reason in the different APIs."""
 _MAX_VALUES: Final = 200_000
 """A parsed value takes about 100 bytes, so a response with more of them is not parsed."""
 _VECTOR: Final = re.compile(rb'"(?:embeddings?|values|float|u?int8|u?binary|base64)"\s*:[\s\[]*+(?:-?[0-9]|"[^"])')
+"""The beginning of an embedding with at least one value, as numbers or in base64."""
 _NO_VECTOR: Final = re.compile(rb'"(?:embedding|values)"\s*:\s*(?:\[\s*\]|null|"")')
+"""An embedding without values."""
 
 
 def judge_embeddings(body: bytes | bytearray, *, ended: bool) -> Skipped | None:
     """Return why a response with embeddings must not be stored, or None. It is too large to be parsed."""
     document = members(body) if ended else None
-    if document is None or body[document[1] :].strip():
+    if document is None:
         return Skipped.UNFINISHED
-    if b"error" in document[0] and not body.startswith(b"null", document[0][b"error"]):
+    value_offsets, end = document
+    has_trailing_data = bool(body[end:].strip())
+    has_error = b"error" in value_offsets and not body.startswith(b"null", value_offsets[b"error"])
+    if has_trailing_data or has_error:
         return Skipped.UNFINISHED
     return None if _VECTOR.search(body) and not _NO_VECTOR.search(body) else Skipped.EMPTY
 
@@ -68,8 +84,9 @@ def judge_generation(
         is_json: Whether the request has asked for JSON. Its client would reject any other text.
     """
     answer = _Answer(ended=ended)
+    is_stream = content_type.lower().startswith("text/event-stream")
     try:
-        for document in _events(body) if content_type.lower().startswith("text/event-stream") else [body]:
+        for document in _events(body) if is_stream else [body]:
             answer.read(document)
     except _NotAnAnswerError as error:
         return error.reason
@@ -79,15 +96,18 @@ def judge_generation(
 
 
 def _events(body: bytes | bytearray) -> Iterator[bytes]:
+    """Yield the data of each server-sent event."""
     *events, rest = EVENT_END.split(bytes(body))
     if rest.strip():
         raise _NotAnAnswerError(Skipped.UNFINISHED)
     for event in events:
-        if data := [line[5:] for line in event.splitlines() if line.startswith(b"data:")]:
+        if data := [line.removeprefix(b"data:") for line in event.splitlines() if line.startswith(b"data:")]:
             yield b"\n".join(data)
 
 
 class _NotAnAnswerError(Exception):
+    """Ends the reading of a response, with the reason not to store it."""
+
     def __init__(self, reason: Skipped) -> None:
         super().__init__(reason)
         self.reason = reason
@@ -98,15 +118,17 @@ class _Answer:
 
     def __init__(self, *, ended: bool) -> None:
         self._ended = ended
-        self._content: dict[str, list[str]] = defaultdict(list)
-        self._finished: set[str] = set()
+        self._content_by_choice: dict[str, list[str]] = defaultdict(list)
+        self._finished_choices: set[str] = set()
         self._calls_tools = False
 
     @property
     def is_json(self) -> bool:
         """Whether the text of each choice is a JSON document. A call of a tool takes the place of the answer."""
+        if self._calls_tools:
+            return True
         try:
-            for text in () if self._calls_tools else map("".join, self._content.values()):
+            for text in map("".join, self._content_by_choice.values()):
                 if text.count(",") > _MAX_VALUES:
                     return False
                 json.loads(text)
@@ -115,6 +137,7 @@ class _Answer:
         return True
 
     def read(self, data: bytes | bytearray) -> None:
+        """Read the whole response, or the data of one event."""
         if data.strip() == b"[DONE]":
             self._ended = True
             return
@@ -123,38 +146,43 @@ class _Answer:
         document = json.loads(data)
         if not isinstance(document, dict) or document.get("error") or document.get("type") == "error":
             raise _NotAnAnswerError(Skipped.UNFINISHED)
-        self._read(document)
+        self._read_document(document)
 
     def verdict(self) -> Skipped | bytes:
-        if not self._ended or not self._finished or self._content.keys() - self._finished:
+        """Return a hash of the content that has been read, or the reason why it is not a finished answer."""
+        unfinished_choices = self._content_by_choice.keys() - self._finished_choices
+        if not self._ended or not self._finished_choices or unfinished_choices:
             return Skipped.UNFINISHED
-        texts = ["".join(self._content[each]) for each in sorted(self._finished)]
+        texts = ["".join(self._content_by_choice[index]) for index in sorted(self._finished_choices)]
         return hashlib.sha256(ascii(texts).encode()).digest() if all(map(str.strip, texts)) else Skipped.EMPTY
 
-    def _read(self, document: dict[str, Any]) -> None:
+    def _read_document(self, document: dict[str, Any]) -> None:
+        """Find the choices of a document. In an API without a list of choices, the document is the only one."""
         kind = str(document.pop("type", ""))
         self._ended |= kind in ("message_stop", "response.completed")
         if kind.startswith("response."):  # the last event of OpenAI's Responses repeats the whole answer
             if kind == "response.completed":
-                self._choice("0", document.get("response"))
+                self._read_choice("0", document.get("response"))
         elif isinstance(choices := document.get("choices", document.get("candidates")), list):
-            self._collect({name: document.get(name) for name in _SOURCES}, [])
-            for position, each in enumerate(choices):
-                self._choice(str(each.get("index", position) if isinstance(each, dict) else position), each)
+            self._collect({name: document.get(name) for name in _SOURCES}, [])  # raises if the provider has searched
+            for position, choice in enumerate(choices):
+                index = choice.get("index", position) if isinstance(choice, dict) else position
+                self._read_choice(str(index), choice)
         else:
-            self._choice("0", document)
+            self._read_choice("0", document)
 
-    def _choice(self, index: str, choice: object) -> None:
+    def _read_choice(self, index: str, choice: object) -> None:
         if not isinstance(choice, dict):
             raise _NotAnAnswerError(Skipped.UNFINISHED)
         delta = choice.get("delta")
-        reasons = [choice.get("status"), *map(choice.get, _REASONS)]
+        reason_in_delta = delta.get("stop_reason") if isinstance(delta, dict) else None
+        reasons = [choice.get("status"), *map(choice.get, _REASONS), reason_in_delta]
         # vLLM adds the matched stop sequence as `stop_reason`, so only the first reason counts.
-        if reason := next(filter(None, [*reasons, isinstance(delta, dict) and delta.get("stop_reason")]), None):
+        if reason := next(filter(None, reasons), None):
             if str(reason).lower() not in _FINISHED:
                 raise _NotAnAnswerError(Skipped.UNFINISHED)
-            self._finished.add(index)
-        self._collect(choice, self._content[index])
+            self._finished_choices.add(index)
+        self._collect(choice, self._content_by_choice[index])
 
     def _collect(self, value: object, content: list[str]) -> None:
         """Add the text and the tool calls below a value. Reasoning is not content."""
@@ -164,7 +192,9 @@ class _Answer:
         if not isinstance(value, dict) or value.get("thought"):
             return
         kind = str(value.get("type") or "text")
-        if any(map(value.get, _SOURCES)) or not (kind in _PARTS or kind == "function" or kind.endswith("_delta")):
+        names_sources = any(map(value.get, _SOURCES))
+        is_from_model_alone = kind in _PARTS or kind == "function" or kind.endswith("_delta")
+        if names_sources or not is_from_model_alone:
             raise _NotAnAnswerError(Skipped.EMPTY if kind == "refusal" else Skipped.EXTERNAL)
         if kind == "reasoning":
             return

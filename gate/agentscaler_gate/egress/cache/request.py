@@ -1,6 +1,12 @@
-"""Decides from a request whether it may be cached, and under which key.
+"""Decides from a request whether its response may be cached, and under which key.
 
-HTTP allows no reuse for POST, so a call is cached only if all of its members are known to leave no state behind.
+Question: would an identical call get an equivalent response, and does skipping the call lose nothing at the provider?
+
+Invariant: a call is cached only if every top-level member of its JSON body is known to leave no state behind. HTTP
+itself allows no reuse of the response to a POST.
+
+Example: a chat completion with `"temperature": 0` and no tools may be cached. With `"store": true` it is skipped for
+the reason `STATE`, and with a member that the gate does not know for the reason `MEMBER`.
 """
 
 from __future__ import annotations
@@ -19,13 +25,14 @@ from agentscaler_gate.egress.headers import PER_REQUEST_HEADER
 from agentscaler_runtime.target import Operation, Target
 
 _HASH_KEY: Final = os.urandom(32)
+"""A secret of this process, so that no reader of a key can test a guessed prompt or credential."""
 
-_OF_ANY_CALL: Final = b"model user safety_identifier metadata labels service_tier provider options keep_alive"
-_OF_EMBEDDINGS: Final = (
+_COMMON_MEMBERS: Final = b"model user safety_identifier metadata labels service_tier provider options keep_alive"
+_EMBEDDING_MEMBERS: Final = (
     b"input inputs prompt texts content requests encoding_format dimensions input_type embedding_types truncate "
     b"truncation output_dimension output_dtype task taskType task_type title outputDimensionality output_dimensionality"
 )
-_OF_GENERATION: Final = (
+_GENERATION_MEMBERS: Final = (
     # The prompt
     b"messages input prompt contents system instructions systemInstruction system_instruction suffix message "
     b"chat_history preamble documents images template raw chat_template_kwargs truncation "
@@ -42,27 +49,33 @@ _OF_GENERATION: Final = (
     b"prompt_cache_key prompt_cache_retention cache_control anthropic_version anthropic_beta"
 )
 _ALLOWED: Final = {
-    Operation.EMBEDDING: frozenset(_OF_ANY_CALL.split() + _OF_EMBEDDINGS.split()),
-    Operation.GENERATION: frozenset(_OF_ANY_CALL.split() + _OF_GENERATION.split()),
+    Operation.EMBEDDING: frozenset(_COMMON_MEMBERS.split() + _EMBEDDING_MEMBERS.split()),
+    Operation.GENERATION: frozenset(_COMMON_MEMBERS.split() + _GENERATION_MEMBERS.split()),
 }
 """The members of OpenAI's, Anthropic's, Google's, Cohere's and Ollama's APIs that are known to be safe."""
 _SAMPLING: Final = (b"generationConfig", b"generation_config", b"options")
 """The objects in which Google's and Ollama's APIs expect the temperature."""
 _TEMPERATURE: Final = b"temperature"
 _ZERO: Final = re.compile(rb"-?0(\.0+)?([eE][+-]?[0-9]+)?\s*[,}]")
+"""The JSON number zero in any notation."""
 _UNSET: Final = re.compile(rb"null|\[\s*\]")
-# Quotes inside JSON strings are escaped, so a prompt that mentions a URL or one of these names does not match.
+"""The values with which SDKs send a member that the user has not set."""
 _REFERENCE: Final = re.compile(
     rb'"(?:(?:\w{0,32}(?:url|uri|Url|Uri)|image)"\s*:\s*"(?!data:)|file_id"\s*:|item_reference")|"id"\s*:\s*"pmpt_'
 )
-"""Content that the provider fetches, which can change while the request stays the same."""
+"""Content that the provider fetches, which can change while the request stays the same.
+
+Quotes inside JSON strings are escaped, so a prompt that mentions a URL or one of these names does not match.
+"""
 _JSON_MODE: Final = re.compile(
     rb'"type"\s*:\s*"json_(?:object|schema)"|"response_?[mM]ime_?[tT]ype"\s*:\s*"application/json"'
     rb'|"format"\s*:\s*(?:"json"|\{[^{]*"(?:properties|items|\$defs)"\s*:)'
 )
-"""The options of OpenAI, Anthropic and Cohere, of Google, and of Ollama."""
+"""The options that ask for JSON: those of OpenAI, Anthropic and Cohere, of Google, and of Ollama."""
 _SEARCH_MODEL: Final = re.compile(r":online|sonar|search|compound", re.IGNORECASE)
+"""Parts of the names of models that search the web by themselves."""
 _MAX_TOOLS_BYTES: Final = 2**20
+"""The longest list of tools that is parsed. It bounds the memory, and a call with a longer one is not cached."""
 
 
 class Scope(StrEnum):
@@ -80,26 +93,43 @@ def objection(target: Target, path: str, body: bytes | bytearray, scope: Scope) 
         return Skipped.OPERATION
     if (document := members(body)) is None:
         return Skipped.MEMBER
-    given = {name: at for name, at in document[0].items() if not _UNSET.match(body, at)}
-    off = {name for name in (b"store", b"background") if name in given and body.startswith(b"false", given[name])}
-    if b"store" not in off and (b"store" in given or path.rstrip("/").endswith("/responses")):  # stored by default
+    # The body is not parsed. For each member that is set, `offsets` has the position of its value in the body.
+    offsets = {name: offset for name, offset in document[0].items() if not _UNSET.match(body, offset)}
+    turned_off = {
+        name for name in (b"store", b"background") if name in offsets and body.startswith(b"false", offsets[name])
+    }
+    is_stored_by_default = path.rstrip("/").endswith("/responses")
+    provider_stores_response = b"store" not in turned_off and (b"store" in offsets or is_stored_by_default)
+    if provider_stores_response:
         return Skipped.STATE
-    if not given.keys() - off <= _ALLOWED[target.operation]:
+    unknown_members = offsets.keys() - turned_off - _ALLOWED[target.operation]
+    if unknown_members:
         return Skipped.MEMBER
     if _REFERENCE.search(body):
         return Skipped.EXTERNAL
-    return None if target.operation is Operation.EMBEDDING else _of_generation(target.model, body, given, scope)
+    if target.operation is Operation.EMBEDDING:
+        return None
+    return _objection_to_generation(target.model, body, offsets, scope)
 
 
-def _of_generation(model: str, body: bytes | bytearray, given: Mapping[bytes, int], scope: Scope) -> Skipped | None:
-    if _SEARCH_MODEL.search(model) or (b"tools" in given and not _are_functions(body, given[b"tools"])):
+def _objection_to_generation(
+    model: str, body: bytes | bytearray, offsets: Mapping[bytes, int], scope: Scope
+) -> Skipped | None:
+    if _SEARCH_MODEL.search(model):
+        return Skipped.EXTERNAL
+    if b"tools" in offsets and not _are_functions(body, offsets[b"tools"]):
         return Skipped.EXTERNAL
     if scope is Scope.ALL:
         return None
-    nested = [found[0] for name in _SAMPLING if name in given and (found := members(body, given[name]))]
-    temperatures = [each[_TEMPERATURE] for each in (given, *nested) if _TEMPERATURE in each]
-    is_cold = bool(temperatures) and all(_ZERO.match(body, at) for at in temperatures)
-    return None if is_cold and not given.keys() & {b"tools", b"functions"} else Skipped.SAMPLING
+    has_tools = bool(offsets.keys() & {b"tools", b"functions"})
+    return None if _has_zero_temperature(body, offsets) and not has_tools else Skipped.SAMPLING
+
+
+def _has_zero_temperature(body: bytes | bytearray, offsets: Mapping[bytes, int]) -> bool:
+    """Return whether a request sets a temperature, and sets it to 0 in every place where an API expects it."""
+    nested_objects = [found[0] for name in _SAMPLING if name in offsets and (found := members(body, offsets[name]))]
+    temperature_offsets = [place[_TEMPERATURE] for place in (offsets, *nested_objects) if _TEMPERATURE in place]
+    return bool(temperature_offsets) and all(_ZERO.match(body, offset) for offset in temperature_offsets)
 
 
 def asks_for_json(body: bytes | bytearray) -> bool:

@@ -1,4 +1,16 @@
-"""Serves provider calls from stored responses, or from an identical call that is in flight."""
+"""Serves provider calls from stored responses, or from an identical call that is in flight.
+
+Question: does this call have to go to the provider? A call that the cache accepts takes one of three paths:
+
+1. It *replays* a stored response, unless it seems to be the agent's retry after it has rejected that response.
+2. It *follows* a *flight*, which is an identical call in progress, and reads the same response as that arrives.
+3. It starts a new flight, and *leads* it.
+
+Invariant: a flight continues while any client reads it, and its response is stored only if it is a finished answer.
+
+Example: three runs send the same embedding call at once. One call reaches the provider, and counts as a miss. The
+other two follow it, and count as hits. So does the same call from a later run.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +39,10 @@ from agentscaler_runtime import Runtime
 from agentscaler_runtime.target import Operation, Target
 
 RESULT_HEADER: Final = "X-Agentscaler-Cache"
+"""The response header that says `hit` or `miss`."""
 IN_TRANSIT_BYTES: Final = 16 * 2**20
 """Maximum buffered size of all responses that are still arriving."""
-_OF_ONE_CALL: Final = re.compile(r"set-cookie|age|.*ratelimit.*|.*retry-after.*", re.IGNORECASE)
+_NOT_REPLAYED_HEADER: Final = re.compile(r"set-cookie|age|.*ratelimit.*|.*retry-after.*", re.IGNORECASE)
 """Response headers that are not replayed, because they describe the moment of the original call."""
 
 Send = Callable[[Recipient], Awaitable[web.StreamResponse]]
@@ -55,15 +68,18 @@ class _Flight:
     key: bytes
     operation: Operation
     is_json: bool
+    """Whether the request has asked for an answer in JSON."""
     response: SharedResponse
     task: asyncio.Task[None]
     settled: bool = False
+    """Whether the cache has already stored or discarded its response."""
 
 
 class ResponseCache:
     """The response cache. The runtime's cache holds the entries, and applies the size and TTL of `tuning.json`.
 
-    `only_new_runs_since` returns whether a call must come from a run that began after a time, and is no retry of one.
+    `only_new_runs_since` returns whether all of the agent's current work began after a time, and no run has failed
+    since. A repeated call then comes from a new run, and is not a retry.
     """
 
     def __init__(
@@ -74,23 +90,23 @@ class ResponseCache:
         self._scope = scope
         self._pool = BufferPool(IN_TRANSIT_BYTES)
         self._flights: dict[bytes, _Flight] = {}
-        self._saved = Counter(
+        self._tokens_saved_total = Counter(
             "agent_cache_tokens_saved",
             "Tokens in the responses that were served without a call to the provider.",
             ["provider", "direction"],
             registry=runtime.metrics.registry,
         )
-        self._skipped = Counter(
+        self._skipped_total = Counter(
             "agent_cache_skipped",
             "Provider calls that the cache passed through or whose response it did not store, by reason.",
             ["reason"],
             registry=runtime.metrics.registry,
         )
         for each in Skipped:
-            self._skipped.labels(each)
+            self._skipped_total.labels(each)
         for name in providers:
             for direction in ("in", "out"):
-                self._saved.labels(name, direction)
+                self._tokens_saved_total.labels(name, direction)
 
     @property
     def in_transit_bytes(self) -> int:
@@ -103,7 +119,7 @@ class ResponseCache:
             return False
         skipped = self._objection(request, target, body)
         if skipped is not None:
-            self._skipped.labels(skipped).inc()
+            self._skipped_total.labels(skipped).inc()
         return skipped is None
 
     def _objection(self, request: web.BaseRequest, target: Target, body: Body) -> Skipped | None:
@@ -117,26 +133,28 @@ class ResponseCache:
 
     async def respond(self, request: web.BaseRequest, call: CachedCall) -> web.StreamResponse:
         """Respond to a call that the cache accepts."""
-        max_age_seconds, now = Directives.of(request.headers).max_age_seconds, time.monotonic()
+        max_age_seconds = Directives.of(request.headers).max_age_seconds
+        now = time.monotonic()
         entry: Entry | None = self._runtime.cache.get(call.key)
         if entry is not None and now - entry.created_at < min(max_age_seconds, entry.lifetime_seconds):
-            retried, entry.seen_at = entry.may_be_retried(now, self._only_new_runs_since), now
-            if not retried:
+            is_retry = entry.may_be_retried(now, self._only_new_runs_since)
+            entry.seen_at = now
+            if not is_retry:
                 return await self._replay(request, call, entry)
-            self._skipped.labels(Skipped.RETRY).inc()
+            self._skipped_total.labels(Skipped.RETRY).inc()
         flight = self._flights.get(call.key)
         if flight is not None and flight.response.joinable and max_age_seconds > 0:
             shared = await self._follow(request, call, flight)
             if shared is not None:
                 return shared
         self._runtime.metrics.cache_misses.inc()
-        return await self._lead(request, self._start(call))
+        return await self._lead(request, self._start_flight(call))
 
     async def _replay(self, request: web.BaseRequest, call: CachedCall, entry: Entry) -> web.StreamResponse:
         call.body.release()
         self._runtime.metrics.cache_hits.inc()
         self._count_saved(call.provider, entry.tokens)
-        response = _hit(entry.headers, time.monotonic() - entry.created_at)
+        response = _hit_response(entry.headers, time.monotonic() - entry.created_at)
         response.content_length = sum(map(len, entry.body))
         return await _stream(request, response, entry.pieces(), lambda: True)
 
@@ -151,14 +169,15 @@ class ResponseCache:
                 call.body.release()
                 self._runtime.metrics.cache_hits.inc()
                 try:
-                    reply = _hit(_replayed(head), freshness.age_seconds)
+                    reply = _hit_response(_headers_to_replay(head), freshness.age_seconds)
                     return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
                 finally:
                     self._count_saved(call.provider, response.tokens.counted())
         finally:
-            self._left(flight)
+            self._cancel_if_unread(flight)
 
     async def _lead(self, request: web.BaseRequest, flight: _Flight) -> web.StreamResponse:
+        """Pass on the response of a flight, whatever its status, to the client that has started it."""
         response = flight.response
         try:
             with response.reader() as reader:
@@ -172,9 +191,10 @@ class ResponseCache:
                 reply.headers[RESULT_HEADER] = "miss"
                 return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
         finally:
-            self._left(flight)
+            self._cancel_if_unread(flight)
 
-    def _start(self, call: CachedCall) -> _Flight:
+    def _start_flight(self, call: CachedCall) -> _Flight:
+        """Send a call in a task of its own. The flight takes over the request body, and releases it at its end."""
         response = SharedResponse(self._pool)
 
         async def send() -> None:
@@ -196,8 +216,8 @@ class ResponseCache:
         flight.task.add_done_callback(done)
         return flight
 
-    def _left(self, flight: _Flight) -> None:
-        """End a call when its last client has left."""
+    def _cancel_if_unread(self, flight: _Flight) -> None:
+        """End a flight if its last client has left."""
         if flight.response.gone:
             self._settle(flight)
             flight.task.cancel()
@@ -207,14 +227,15 @@ class ResponseCache:
         """Stop accepting readers, and store the response if it is worth replaying."""
         if flight.settled:
             return
-        flight.settled, response = True, flight.response
-        response.close()
+        flight.settled = True
+        flight.response.close()
         if self._flights.get(flight.key) is not flight:  # a later call has replaced it, and has the newer answer
             return
         del self._flights[flight.key]
         earlier: Entry | None = self._runtime.cache.get(flight.key)
-        if isinstance(entry := _entry_of(flight), Skipped):
-            self._skipped.labels(entry).inc()
+        entry = _entry_or_objection(flight)
+        if isinstance(entry, Skipped):
+            self._skipped_total.labels(entry).inc()
             if earlier is not None:  # the client may have rejected it, and its next attempt follows from now
                 earlier.seen_at = time.monotonic()
             return
@@ -224,38 +245,42 @@ class ResponseCache:
 
     def _count_saved(self, provider: str, tokens: Mapping[str, int]) -> None:
         for direction, number in tokens.items():
-            self._saved.labels(provider, direction).inc(number)
+            self._tokens_saved_total.labels(provider, direction).inc(number)
 
 
-def _entry_of(flight: _Flight) -> Entry | Skipped:
+def _entry_or_objection(flight: _Flight) -> Entry | Skipped:
+    """Return the cache entry for a flight's response, or the reason not to store it."""
     response = flight.response
-    head, content = response.head, response.content
+    head = response.head
+    content = response.content
     if head is None or head.status != 200 or response.broken:
         return Skipped.UNFINISHED
     if not response.whole:
         return Skipped.SIZE
     if not (freshness := Freshness.of(head.headers)).is_fresh:
         return Skipped.DIRECTIVE
-    verdict = (
-        judge_embeddings(content, ended=response.ended)
-        if flight.operation is Operation.EMBEDDING
-        else judge_generation(
-            head.headers.get("Content-Type", ""), content, ended=response.ended, is_json=flight.is_json
-        )
-    )
+    verdict: Skipped | bytes | None  # a reason to skip the response, or a hash of a generated answer
+    if flight.operation is Operation.EMBEDDING:
+        verdict = judge_embeddings(content, ended=response.ended)
+    else:
+        content_type = head.headers.get("Content-Type", "")
+        verdict = judge_generation(content_type, content, ended=response.ended, is_json=flight.is_json)
     if isinstance(verdict, Skipped):
         return verdict
     body = tuple(bytes(content[start : start + PIECE_BYTES]) for start in range(0, len(content), PIECE_BYTES))
-    now, tokens = time.monotonic(), response.tokens.counted()
-    return Entry(_replayed(head), body, tokens, now - freshness.age_seconds, freshness.lifetime_seconds, now, verdict)
+    now = time.monotonic()
+    tokens = response.tokens.counted()
+    return Entry(
+        _headers_to_replay(head), body, tokens, now - freshness.age_seconds, freshness.lifetime_seconds, now, verdict
+    )
 
 
-def _replayed(head: web.StreamResponse) -> Headers:
-    kept = tuple((str(name), value) for name, value in head.headers.items() if not _OF_ONE_CALL.fullmatch(name))
+def _headers_to_replay(head: web.StreamResponse) -> Headers:
+    kept = tuple((str(name), value) for name, value in head.headers.items() if not _NOT_REPLAYED_HEADER.fullmatch(name))
     return kept if "Date" in head.headers else (*kept, ("Date", formatdate(usegmt=True)))
 
 
-def _hit(headers: Headers, age_seconds: float) -> ProxiedResponse:
+def _hit_response(headers: Headers, age_seconds: float) -> ProxiedResponse:
     response = ProxiedResponse()
     response.headers.extend(headers)
     response.headers.update({RESULT_HEADER: "hit", "Age": str(int(age_seconds))})

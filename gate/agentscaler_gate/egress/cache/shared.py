@@ -39,10 +39,12 @@ class SharedResponse:
         self.head: web.StreamResponse | None = None
         self.content = bytearray()
         self.whole = True
-        self.ended = self.broken = False
+        self.ended = False
+        self.broken = False
         self.tokens = TokenUsage()
         self._pool = pool
-        self._closed = self._abandoned = False
+        self._closed = False
+        self._abandoned = False
         self._heard_at = time.monotonic()
         self._dropped_bytes = 0
         self._offsets: dict[object, int] = {}
