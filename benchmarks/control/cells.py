@@ -17,6 +17,7 @@ from typing import Any, TypeVar
 import numpy as np
 
 import agentscaler
+import agentscaler_cli.simulate
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.policies import make
 from agentscaler_cli.simulate.run import Case, prepare, simulate
@@ -24,7 +25,8 @@ from agentscaler_cli.simulate.score import Row
 from benchmarks.control.loads import AnyLoad, calls, draw, steps
 
 PROCESSES = 2
-FOLDER = Path(agentscaler.__file__).parent
+OPERATOR = Path(agentscaler.__file__).parent
+SIMULATOR = Path(agentscaler_cli.simulate.__file__).parent
 NOT_THE_ENGINE = {"report/*.py", "traces/*.py", "compare.py", "backtest.py", "steps.py", "hindsight.py", "product.py"}
 """Modules that cannot change a baseline's result, except through the drawn trace, which is part of the key."""
 PRODUCT = "agentscaler"
@@ -67,16 +69,16 @@ def code_of(file: Path) -> str:
     return ast.dump(tree)
 
 
-def _sources(folder: str, without: Iterable[str] = ()) -> str:
-    files = sorted((FOLDER / folder).rglob("*.py"))
+def _sources(folder: Path, without: Iterable[str] = ()) -> str:
+    files = sorted(folder.rglob("*.py"))
     return _hash(*(code_of(file) for file in files if not any(file.match(name) for name in without)))
 
 
 BASELINES = ("constraints/behavior.py",)
 """The modules of the core that the baselines use too."""
-ENGINE = _hash(_sources("simulate", NOT_THE_ENGINE), *(code_of(FOLDER / "core" / name) for name in BASELINES))
-CORE = _hash(_sources("core"), code_of(FOLDER / "simulate" / "product.py"))
-SIGNALS = _sources("signals/evaluation")
+ENGINE = _hash(_sources(SIMULATOR, NOT_THE_ENGINE), *(code_of(OPERATOR / "core" / name) for name in BASELINES))
+CORE = _hash(_sources(OPERATOR / "core"), code_of(SIMULATOR / "product.py"))
+SIGNALS = _sources(OPERATOR / "signals/evaluation")
 
 
 @cache
