@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from typer.main import get_command
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_gate.command import build_parser
 from hack import markdown
 

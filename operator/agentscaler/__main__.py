@@ -20,7 +20,7 @@ def main() -> None:
 
         gate(sys.argv[2:])
         return
-    from agentscaler_cli import app as cli_app  # noqa: PLC0415
+    from agentscaler_cli.commands import app as cli_app  # noqa: PLC0415
 
     cli_app(prog_name="agentscaler")
 

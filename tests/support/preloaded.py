@@ -8,7 +8,7 @@ from tests.support.forked import end_with_parent
 PROGRAMS = (
     "agentscaler.__main__",
     "agentscaler.app",
-    "agentscaler_cli",
+    "agentscaler_cli.commands",
     "agentscaler_gate.command",
     "agentscaler_gate.serve",
     "agentscaler_gate.standby.serve",

@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from agentscaler.files.yaml_files import documents, dumped
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from tests.support.adopt.manifests import BEHAVIOR, QUEUES, TARGET, cron, hpa, scaled_object
 from tests.support.inject.manifests import DEPLOYMENT

@@ -12,7 +12,7 @@ import pytest
 import yaml
 from typer.testing import CliRunner, Result
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_cli.simulation import backtest_history, backtest_run
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus

@@ -12,7 +12,7 @@ import pytest
 from typer.testing import CliRunner, Result
 
 from agentscaler.stored.decision_records import to_json
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from tests.support.cli.invocation import PATH, create
 from tests.support.cli.records import record

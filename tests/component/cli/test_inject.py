@@ -9,7 +9,7 @@ from typer.testing import CliRunner
 
 from agentscaler.files.yaml_files import documents
 from agentscaler.kube.client.paths import DEPLOYMENTS
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from harness.user_chart import NAME, Release
 from tests.support.chart.helm import LATEST_UNLESS_FULL

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typer.testing import CliRunner, Result
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 
 PATH = "/apis/agentscaler.dev/v1alpha1/namespaces/{}/agentdeployments"

@@ -5,7 +5,7 @@ from typing import Any
 from typer.testing import CliRunner, Result
 
 from agentscaler.files.yaml_files import documents, objects_in
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 
 WEB = ("--deployment=web",)
 

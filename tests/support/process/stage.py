@@ -13,7 +13,7 @@ import requests
 import yaml
 from typer.testing import CliRunner
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from harness.fleet import Fleet
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until

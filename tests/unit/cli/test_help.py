@@ -7,7 +7,7 @@ import re
 import pytest
 from typer.testing import CliRunner
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 
 
 def test_every_command_is_listed_under_a_task() -> None:

@@ -17,7 +17,7 @@ import yaml
 from aiohttp import WSMsgType, web
 from typer.testing import CliRunner
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_cli.common.cluster import Cluster
 from agentscaler_cli.common.operator_records import DEFAULT_SERVICE, records
 

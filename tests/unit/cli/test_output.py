@@ -22,7 +22,7 @@ from agentscaler.core.model.state import Capacity, ControllerState, Curve, Footp
 from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_state
 from agentscaler.stored.decision_records import DecisionRecord, to_json
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_cli.inspection.explain import explained, from_record, from_status
 from agentscaler_cli.inspection.explain_capacity import capacity_rows
 from agentscaler_cli.inspection.pod_size import TITLE

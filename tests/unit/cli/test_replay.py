@@ -14,7 +14,7 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.stored.decision_records import Records, to_json
 from agentscaler.telemetry.logs import JsonFormatter
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from tests.support import DATA
 from tests.support.cli.records import record
 from tests.support.core.worlds import START

@@ -16,7 +16,7 @@ import yaml
 from typer.core import TyperCommand
 from typer.testing import CliRunner, Result
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_cli.simulate.engine.execution import Execution
 from agentscaler_cli.simulate.engine.model import Routing
 from agentscaler_cli.simulate.traces.columns import Values
@@ -317,7 +317,7 @@ def test_invalid_trace_row_is_named(tmp_path: Path) -> None:
 @pytest.mark.parametrize("package", sampled(["numpy", "numba", "plotly"]))
 def test_missing_package_error_names_the_extra(load: Path, package: str) -> None:
     words = ["simulate", "--trace", str(load)]
-    script = f"import sys; sys.modules[{package!r}] = None; from agentscaler_cli import app; app({words!r})"
+    script = f"import sys; sys.modules[{package!r}] = None; from agentscaler_cli.commands import app; app({words!r})"
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
     done = subprocess.run(
         [sys.executable, "-c", script], capture_output=True, text=True, check=False, env=environment, timeout=60

@@ -21,7 +21,7 @@ OPERATOR = "requirements/operator.lock"
 AGENT = "e2e/agents/reference/requirements.lock"
 BUILD = "requirements/build.lock"
 
-# Block the modules that the image omits, then import the whole operator.
+# Block the modules that the image omits, then import all three programs.
 IMPORT_EVERYTHING = """
 import importlib, pkgutil, sys
 class Absent:
@@ -29,9 +29,9 @@ class Absent:
         if name in sys.argv[1:]:
             raise ModuleNotFoundError(f"the image has no {name}")
 sys.meta_path.insert(0, Absent())
-import agentscaler
-for module in pkgutil.walk_packages(agentscaler.__path__, "agentscaler."):
-    importlib.import_module(module.name)
+for program in ("agentscaler", "agentscaler_gate", "agentscaler_cli"):
+    for module in pkgutil.walk_packages(importlib.import_module(program).__path__, f"{program}."):
+        importlib.import_module(module.name)
 """
 
 

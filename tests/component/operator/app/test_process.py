@@ -127,7 +127,7 @@ def test_process_exits_when_a_component_crashes(
         "    await asyncio.sleep(1)\n"
         "    raise ZeroDivisionError\n"
         f"module.{owner}.{method} = die\n"
-        "from agentscaler_cli import app\n"
+        "from agentscaler_cli.commands import app\n"
         "app()\n"
     )
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, program=program) as operator:

@@ -10,7 +10,7 @@ from unittest.mock import Mock
 import pytest
 from typer.testing import CliRunner, Result
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_cli.common.cluster import Cluster
 from agentscaler_cli.common.operator_records import overviews
 from harness.cluster import ControlPlane

@@ -37,7 +37,7 @@ def break_down(ctx):
     return ()
 
 limits.GUARDS = (*limits.GUARDS, break_down)
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 app()
 """
 """A program with a guard that raises for one policy."""
@@ -52,7 +52,7 @@ def break_down(tracked, *rest):
     return restore_state(tracked, *rest)
 
 decisions.restore_state = break_down
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 app()
 """
 """A program that raises for the same policy when it restores an object's state."""

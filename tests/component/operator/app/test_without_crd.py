@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from typer.testing import CliRunner
 
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from harness.process import wait_until
 from tests.support.chart.world import CRD

@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from agentscaler.controller.observe import discovery, wrong_framework
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus

@@ -46,7 +46,7 @@ def stop_renewing(*_):
     lease.Lease.attempt = hang
 
 signal.signal(signal.SIGUSR1, stop_renewing)
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 app()
 """
 """A program for a leader that, after SIGUSR1, neither renews its Lease nor notices that it has lost it."""

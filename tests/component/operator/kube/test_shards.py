@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, LEASES
 from agentscaler.kube.shards.assignment import shard_of
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from harness.process import wait_until
 from tests.support.kube.api_recorder import Recorder

@@ -8,7 +8,7 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.files.yaml_files import documents, dumped
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from tests.support.adopt.manifests import BEHAVIOR, CPU, QUEUES, REDIS, TARGET, Body, cron, hpa, scaled_object, trigger
 
 WEEKDAYS = ["Mon", "Tue", "Wed", "Thu", "Fri"]

@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from agentscaler.files.yaml_files import documents, dumped
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from tests.support.adopt.manifests import REDIS, Body, scaled_object, trigger
 
 SECONDS = 'rate(http_request_duration_seconds_bucket{job="web",path=~"/run|/a{2},(b)"}[5m])'

@@ -6,7 +6,7 @@ import pytest
 from typer.testing import CliRunner
 
 from agentscaler.sidecar.container import GateError
-from agentscaler_cli import app
+from agentscaler_cli.commands import app
 from agentscaler_cli.inject.gate_patch import gate_patch
 from tests.support.sidecar.adopted import adopting, deployment
 
