@@ -49,7 +49,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             {"estimators.concurrency.fullness.learn_fullness": Argument(1)},
             (_RANDOM_FULL, x.CPU_LIMIT),
         ),
-        Ablation("the reserve at a ceiling", {"sizing.replicas.RESERVE_AT_CEILING": 0.0}, (_RANDOM_POOLS,)),
+        Ablation("the reserve at a ceiling", {"sizing.headroom.RESERVE_AT_CEILING": 0.0}, (_RANDOM_POOLS,)),
         Ablation(
             "admitting runs above the ceiling",
             {"estimators.concurrency.capacity.worker_cap": Argument(0, ("state", "capacity", "ceiling"))},
@@ -92,11 +92,11 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation(
             "the mean of three scrapes", {"estimators.demand.load.MEAN_SECONDS": 1.0}, (x.STEADY_8, _RANDOM_ASYNC)
         ),
-        Ablation("the reserve", {"sizing.replicas.RESERVE": 0.0}, _LOADS),
-        Ablation("headroom", {"sizing.replicas.SPARE": 0.0}, _LOADS),
-        Ablation("less headroom for long runs", {"sizing.replicas._turnover": Returns(1.0)}, (x.TASKS_8,)),
+        Ablation("the reserve", {"sizing.headroom.RESERVE": 0.0}, _LOADS),
+        Ablation("headroom", {"sizing.headroom.SPARE_DEVIATIONS": 0.0}, _LOADS),
+        Ablation("less headroom for long runs", {"sizing.headroom.turnover": Returns(1.0)}, (x.TASKS_8,)),
         Ablation("learning from late runs", {"estimators.slo.objectives.PRIOR_SECONDS": NEVER}, (x.MLARGE_8,)),
-        Ablation("scale-out ahead of a rising load", {"sizing.replicas.MAX_RISE": 0.0}, (x.BURSTY,)),
+        Ablation("scale-out ahead of a rising load", {"sizing.headroom.MAX_RISE": 0.0}, (x.BURSTY,)),
         Ablation("scale-out for a surge", {"estimators.demand.load.SURGE_GROWTH": 0.0}, (x.RAMP, x.WAVES_8)),
         Ablation(
             "fewer pods for a queue of short runs",
@@ -113,15 +113,15 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation(
             "scale-in stabilization",
-            {"sizing.replicas.HOLD_SECONDS": 1.0, "sizing.replicas.HOLD_START_UPS": 0.0},
+            {"sizing.stabilization.SCALE_IN_WINDOW_SECONDS": 1.0, "sizing.stabilization.MIN_WINDOW_STARTUPS": 0.0},
             (x.WAVES_8,),
         ),
         Ablation(
             "longer stabilization for slow pods",
-            {"sizing.replicas.HOLD_START_UPS": 0.0},
+            {"sizing.stabilization.MIN_WINDOW_STARTUPS": 0.0},
             (x.SLOW_START_8, x.SLOW_LULLS),
         ),
-        Ablation("the tolerance band", {"sizing.replicas.BAND": 0.0}, (x.BURSTY,)),
+        Ablation("the tolerance band", {"sizing.stabilization.TOLERANCE_PER_CHANGE": 0.0}, (x.BURSTY,)),
         Ablation("protection of long runs", {"estimators.removal.drain.CUT_SHARE": NEVER}, (x.TASKS_8,)),
     ),
     "Routing": (
@@ -181,7 +181,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             {"estimators.provider.hides_demand": Returns(False)},
             (x.TOTAL_OUTAGE, x.PARTIAL_OUTAGE),
         ),
-        Ablation("scale-out in a partial outage", {"constraints.limits.DEGRADED_GROWTH": 1}, (x.PARTIAL_OUTAGE,)),
+        Ablation(
+            "scale-out in a partial outage", {"constraints.guards.health.DEGRADED_GROWTH": 1}, (x.PARTIAL_OUTAGE,)
+        ),
         Ablation(
             "holding capacity while runs fail",
             {"estimators.slo.objectives.budget_burns": Returns(False)},

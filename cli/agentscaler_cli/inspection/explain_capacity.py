@@ -12,7 +12,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.estimators.concurrency.capacity import Source, ceilings, known, lowest_ceiling
 from agentscaler.core.estimators.concurrency.curve import suspected
 from agentscaler.core.estimators.concurrency.knee import open_calls
-from agentscaler.core.explanation.report import UNMEASURED
+from agentscaler.core.explanation.metrics import UNMEASURED
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.state import Capacity, ControllerState

@@ -1,7 +1,10 @@
 """The state after a decision, given how much of it was applied.
 
-`decide` returns the state for the case that its replica count is applied. The shell reports any other case here, so
-that it need not know which parts of the state a replica change affects.
+`decide` returns the state for the case that its replica count is applied. The controller reports any other case here,
+so that it need not know which parts of the state a replica change affects.
+
+Example: a decision scales from 5 to 3 replicas, but the write fails. The next state keeps what the decision has
+learned. It does not count the change against the rate policies or the budget of interrupted runs.
 """
 
 from __future__ import annotations
@@ -32,6 +35,7 @@ def commit(before: ControllerState, decision: Decision, replicas: int) -> Contro
 def announce(before: ControllerState, decision: Decision) -> ControllerState:
     """Return the state to store before a replica change, which is safe whether or not the change follows.
 
-    The change counts against the rate policies. The user's request stays open, so that a successor still applies it.
+    The operator may crash between storing this state and writing the count. The change therefore already counts against
+    the rate policies, but a request in `spec.replicas` stays open, so that the next operator still applies it.
     """
     return replace(decision.state, manual_replicas=before.manual_replicas, open_order=before.open_order)

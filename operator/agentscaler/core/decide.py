@@ -1,11 +1,13 @@
-"""One decision.
+"""One decision: the replicas, the workers, the cache and the circuit breaker of one object.
 
     workers  = the most runs that fit into a pod's memory, up to the concurrency at which the pod only gets slower
     replicas = the load expected when a new pod is ready, plus headroom, divided by the runs that a pod can serve
 
 The `estimators` turn signals into load, memory use and capacity. `sizing` computes each setting from them, and
 `constraints` bounds the results. The cache gets the memory that runs do not need, and the circuit breaker follows the
-provider's health.
+provider's health. `explanation` turns the result into conditions and a summary.
+
+The order matters: the workers come first, because they determine both the cache's memory and the runs per replica.
 
 Invariants, whatever the signals say:
 - no setting leaves the user's bounds, and zero replicas mean zero;
@@ -19,15 +21,20 @@ from __future__ import annotations
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import limits
-from agentscaler.core.constraints.modes import apply_modes, clamp_to_ranges, manual_overrides, with_existing_replicas
+from agentscaler.core.constraints.guards.priority import all_limits
+from agentscaler.core.constraints.modes import apply_modes, manual_overrides
+from agentscaler.core.constraints.ranges import clamp_to_ranges
+from agentscaler.core.constraints.replica_requests import with_existing_replicas
 from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.estimators.demand import queue, sleep
 from agentscaler.core.estimators.memory.nesting import extra_runs
 from agentscaler.core.estimators.removal.drain import tokens_after
 from agentscaler.core.estimators.startup import starting_pods
-from agentscaler.core.explanation.report import conditions, diagnose, hpa_replicas, reason_and_summary
+from agentscaler.core.explanation.conditions import conditions
+from agentscaler.core.explanation.diagnosis import diagnose
+from agentscaler.core.explanation.hpa import hpa_replicas
+from agentscaler.core.explanation.summary import reason_and_summary
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Decision
@@ -38,13 +45,16 @@ from agentscaler.core.model.state import Change, ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.breaker import tune_breaker
-from agentscaler.core.sizing.cache import idle_worker_limits, tune_cache
+from agentscaler.core.sizing.cache import tune_cache
 from agentscaler.core.sizing.edits import apply_edits, initial_values
 from agentscaler.core.sizing.exploration import scout_runs
+from agentscaler.core.sizing.headroom import required_slots
+from agentscaler.core.sizing.idle_workers import idle_worker_limits
 from agentscaler.core.sizing.proposal import Proposal, apply_limits
 from agentscaler.core.sizing.replacement import replace_leaking_pod
-from agentscaler.core.sizing.replicas import compute_replicas, keep_unavailable, slots
-from agentscaler.core.sizing.workers import compute_workers, effective_workers
+from agentscaler.core.sizing.replicas import compute_replicas, keep_unavailable
+from agentscaler.core.sizing.runs_per_pod import effective_workers
+from agentscaler.core.sizing.workers import compute_workers
 
 
 def decide(policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float) -> Decision:
@@ -58,35 +68,45 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
         now: The time in Unix seconds.
     """
     policy = with_existing_replicas(policy, target.replicas)
-    ctx = build_context(apply_schedules(policy, target.replicas, now), target, observation, state, now)
+    policy = apply_schedules(policy, target.replicas, now)
+    ctx = build_context(policy, target, observation, state, now)
     proposal = Proposal(ctx.live)
     if ctx.is_stopped:
-        return _conclude(
-            ctx,
-            proposal.set(
-                "zero", SettingName.REPLICAS, 0, Reason.SCALED_TO_ZERO, "the service is scaled to zero, so tuning stops"
-            ),
-        )
-    found = limits(ctx)
-    proposal = compute_workers(ctx, apply_edits(ctx, proposal))
-    proposal = apply_limits(proposal, SettingName.WORKERS, (*idle_worker_limits(ctx, proposal), *found))
-    proposal = apply_limits(tune_cache(ctx, proposal), SettingName.CACHE, found)
-    proposal = apply_limits(keep_unavailable(ctx, compute_replicas(ctx, proposal)), SettingName.REPLICAS, found)
+        why = "the service is scaled to zero, so tuning stops"
+        return _conclude(ctx, proposal.set("zero", SettingName.REPLICAS, 0, Reason.SCALED_TO_ZERO, why))
+
+    limits = all_limits(ctx)
+    proposal = apply_edits(ctx, proposal)
+
+    proposal = compute_workers(ctx, proposal)
+    proposal = apply_limits(proposal, SettingName.WORKERS, (*idle_worker_limits(ctx, proposal), *limits))
+
+    proposal = tune_cache(ctx, proposal)
+    proposal = apply_limits(proposal, SettingName.CACHE, limits)
+
+    proposal = compute_replicas(ctx, proposal)
+    proposal = keep_unavailable(ctx, proposal)
+    proposal = apply_limits(proposal, SettingName.REPLICAS, limits)
     ctx, proposal = replace_leaking_pod(ctx, proposal)
-    return _conclude(ctx, tune_breaker(ctx, proposal))
+
+    proposal = tune_breaker(ctx, proposal)
+    return _conclude(ctx, proposal)
 
 
 def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
-    cache = clamp_to_ranges(proposal.settings.cache, ctx.policy.cache)
-    breaker = clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker)
-    recommended, work = replace(proposal.settings, cache=cache, breaker=breaker), ctx.work
-    settings, diagnosis = apply_modes(ctx, recommended), diagnose(ctx)
+    """Turn the proposal into a decision: apply the modes, explain the result, and add the hints for the pods."""
+    recommended = replace(
+        proposal.settings,
+        cache=clamp_to_ranges(proposal.settings.cache, ctx.policy.cache),
+        breaker=clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker),
+    )
+    settings = apply_modes(ctx, recommended)
+    proposal = _with_manual_overrides(ctx, proposal, recommended, settings)
     state = _next_state(ctx, settings)
-    kept = (*manual_overrides(ctx, recommended, settings, proposal.kept), *proposal.kept)
-    # List replicas first, because users ask about them most often.
-    proposal = replace(proposal, kept=tuple(sorted(kept, key=lambda each: each.knob is not SettingName.REPLICAS)))
+    diagnosis = diagnose(ctx)
     reason, summary = reason_and_summary(ctx, proposal, settings, diagnosis)
-    requested = ctx.current != ctx.live and not ctx.is_stopped
+    work = ctx.work
+    # A flag that does not apply is None instead of False, like the other optional fields of a decision.
     return Decision(
         current=ctx.live,
         settings=settings,
@@ -98,17 +118,15 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         reason=reason,
         summary=summary,
         needed=proposal.needed,
-        kept=proposal.kept,
-        ordered=requested
-        or any(each.cause is Cause.SCHEDULE and each.max is not None for each in proposal.limiting)
-        or None,
-        from_queue=(ctx.knowledge is Knowledge.EXTERNAL and not queue.busy_workers(ctx)) or None,
+        kept=proposal.binding_limits,
+        ordered=_is_count_requested(ctx, proposal) or None,
+        from_queue=_follows_queue_totals(ctx) or None,
         work=work,
         demand_runs=work.ahead if work else None,
-        margin_runs=slots(ctx, work) - work.lasting if work else None,
+        margin_runs=required_slots(ctx, work) - work.lasting if work else None,
         hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
         horizon_seconds=state.capacity.horizon_seconds,
-        preferred_runs=trusted if (trusted := trusted_runs(ctx)) < (settings.workers or 0) else None,
+        preferred_runs=_preferred_runs(ctx, settings.workers),
         trial_runs=scout_runs(ctx, settings.workers),
         extra_runs=extra_runs(ctx, settings.workers),
         standby=sleep.needs_standby(ctx, settings.replicas) or None,
@@ -116,23 +134,65 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
     )
 
 
-def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
-    state, added, requested = ctx.state, settings.replicas - ctx.target.replicas, ctx.state.open_order
-    changes = tuple(change for change in state.changes if ctx.now - change.at < MAX_PERIOD_SECONDS)
-    # A request for fewer replicas ends when it is reached or the load adds pods. Stateless pods need no request,
-    # because they are removed automatically.
-    is_open = (
-        requested is not None and ctx.policy.state_in_memory and requested < settings.replicas <= ctx.target.replicas
+def _with_manual_overrides(
+    ctx: DecisionContext, proposal: Proposal, recommended: Settings, settings: Settings
+) -> Proposal:
+    """Put the modes and a conflict in front of the binding limits, which they override."""
+    limits = (*manual_overrides(ctx, recommended, settings, proposal.binding_limits), *proposal.binding_limits)
+    # Users ask about the replicas most often.
+    replicas_first = sorted(limits, key=lambda limit: limit.knob is not SettingName.REPLICAS)
+    return replace(proposal, binding_limits=tuple(replicas_first))
+
+
+def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
+    """Return whether the count comes from a change of `spec.replicas` or a schedule's maximum, and not from load."""
+    has_spec_changed = ctx.current != ctx.live and not ctx.is_stopped
+    return has_spec_changed or any(
+        limit.cause is Cause.SCHEDULE and limit.max is not None for limit in proposal.applied_limits
     )
-    tuned = (settings.workers or 0) > (ctx.live.workers or 0) or settings.cache != ctx.live.cache
+
+
+def _follows_queue_totals(ctx: DecisionContext) -> bool:
+    """Return whether the count follows a broker's queue, and no pod is known to be busy."""
+    return ctx.knowledge is Knowledge.EXTERNAL and not queue.busy_workers(ctx)
+
+
+def _preferred_runs(ctx: DecisionContext, workers: int | None) -> int | None:
+    """Return the concurrency from which a pod offers new runs to its peers, or None if that is its worker count."""
+    trusted = trusted_runs(ctx)
+    return trusted if trusted < (workers or 0) else None
+
+
+def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
+    """Return the state for the case that the settings are applied. `commit` handles the other cases."""
+    added_replicas = settings.replicas - ctx.target.replicas
+    changes = tuple(change for change in ctx.state.changes if ctx.now - change.at < MAX_PERIOD_SECONDS)
+    if added_replicas:
+        changes = (*changes, Change(ctx.now, added_replicas))
+    has_more_workers = (settings.workers or 0) > (ctx.live.workers or 0)
+    has_new_cache_values = settings.cache != ctx.live.cache
     return replace(
-        state,
+        ctx.state,
         settings=settings,
         decided_at=ctx.now,
         initial=initial_values(ctx),
-        tuned_at=ctx.now if tuned else state.tuned_at,
-        changes=(*changes, Change(ctx.now, added)) if added else changes,
+        tuned_at=ctx.now if has_more_workers or has_new_cache_values else ctx.state.tuned_at,
+        changes=changes,
         starting_pods=tuple(pod.name for pod in starting_pods(ctx)),
-        cut_tokens=tokens_after(ctx, gone=-added),
-        open_order=requested if is_open else None,
+        cut_tokens=tokens_after(ctx, gone=-added_replicas),
+        open_order=_open_request(ctx, settings.replicas),
     )
+
+
+def _open_request(ctx: DecisionContext, replicas: int) -> int | None:
+    """Return the user's request for fewer replicas while it is still open, else None.
+
+    The request ends when its count is reached, or when the load adds pods. Only pods with state in memory need one,
+    because the operator removes other pods by itself.
+    """
+    requested = ctx.state.open_order
+    if requested is None or not ctx.policy.state_in_memory:
+        return None
+    is_reached = replicas <= requested
+    is_scale_out = replicas > ctx.target.replicas
+    return None if is_reached or is_scale_out else requested

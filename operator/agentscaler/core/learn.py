@@ -1,11 +1,16 @@
-"""Building the context of a decision: how much of the load is known, and the controller state updated with it."""
+"""The first half of a decision: learn from the new observation, before anything is sized.
+
+`build_context` finds out how much of the load the signals show. It then runs every estimator once, in the order of
+`UPDATES`, and each one updates its part of the controller state. After a restart, `restore` replays the observations
+that Prometheus still has through the same steps.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from typing import Any
 
-from agentscaler.core.constraints.modes import requested_replicas, track_replica_requests
+from agentscaler.core.constraints.replica_requests import requested_replicas, track_replica_requests
 from agentscaler.core.estimators.concurrency.bottleneck import learn_backlog
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, learn_capacity, remember_runs
 from agentscaler.core.estimators.concurrency.cohorts import gather_cohort
@@ -31,7 +36,10 @@ from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState, Sample, with_transient_fields
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
-from agentscaler.core.sizing.replicas import note_needs, note_outage
+from agentscaler.core.sizing.history import note_needs, note_outage
+
+_WHOLE_STATE = None
+"""Marks a step in `UPDATES` that returns the whole controller state instead of one field."""
 
 
 def build_context(
@@ -39,123 +47,172 @@ def build_context(
 ) -> DecisionContext:
     """Return the context of one decision, with the controller state updated from this observation.
 
-    In a rest, the observation stands for several `passes` since the last update, which all had the same signals.
+    While an object rests, one observation stands for several `passes` since the last update, which all had the same
+    signals.
     """
     observation = observation.plausible()
-    gap = (now - state.decided_at) / passes if state.decided_at else policy.interval_seconds
-    elapsed = passes * min(max(gap, 0.0), RATE_SECONDS)
+    seconds_between_passes = (now - state.decided_at) / passes if state.decided_at else policy.interval_seconds
     live = replace(state.settings or Settings(0), replicas=target.replicas)
     requested = requested_replicas(policy, state)
-    current = live if requested is None else replace(live, replicas=requested)
-    value = observation.values().get
-    known = _knowledge(policy, target, observation, state)
-    ctx = DecisionContext(policy, target, observation, state, now, elapsed, value, known, live, current, passes)
-    ctx = replace(ctx, state=_after_gap(gap, ctx))
+    ctx = DecisionContext(
+        policy=policy,
+        target=target,
+        observation=observation,
+        state=state,
+        now=now,
+        elapsed=passes * min(max(seconds_between_passes, 0.0), RATE_SECONDS),
+        value=observation.values().get,
+        knowledge=_knowledge(policy, target, observation, state),
+        live=live,
+        current=live if requested is None else replace(live, replicas=requested),
+        passes=passes,
+    )
+    ctx = replace(ctx, state=_after_gap(ctx, seconds_between_passes))
     for field, update in UPDATES:
         result = update(ctx)
-        if not field or result is not getattr(ctx.state, field):  # most passes leave several parts as they are
-            ctx = replace(ctx, state=replace(ctx.state, **{field: result}) if field else result)
+        if field is _WHOLE_STATE:
+            ctx = replace(ctx, state=result)
+        elif result is not getattr(ctx.state, field):  # Most passes leave several fields as they are.
+            ctx = replace(ctx, state=replace(ctx.state, **{field: result}))
     return ctx
 
 
 def _knowledge(policy: Policy, target: Target, observation: Observation, state: ControllerState) -> Knowledge:
+    """Return how much of the load the signals show."""
     if queue.is_only_source(policy, target, observation, state):
         return Knowledge.EXTERNAL if queue.has_lower_bound(policy, observation) else Knowledge.UNKNOWN
     if observation.value(SignalName.TARGETS) and observation.value(SignalName.TARGETS_UP) == 0:
         return Knowledge.DEAD
     if observation.at_least(SignalName.IN_FLIGHT) is None:
         return Knowledge.UNKNOWN
-    if 2 * sum(pod.was_ready for pod in target.pods) >= max(target.replicas, 2):
-        return Knowledge.PARTIAL  # most pods have lost readiness, so the load does not reach them
-    reporting = observation.value(SignalName.PODS_REPORTING)
-    if reporting is not None and reporting < min(target.ready_replicas, target.replicas):
-        return Knowledge.PARTIAL  # a pod that is not scraped is not necessarily idle
-    answering = observation.value(SignalName.TARGETS_UP) or 0.0
-    if observation.value(SignalName.TARGETS_TIMED_OUT) and answering < min(target.ready_replicas, target.replicas):
-        return Knowledge.PARTIAL  # such a pod is probably the busiest
-    # The queue depth is required only if the framework exports it.
-    required = [SignalName.IN_FLIGHT, *({SignalName.QUEUE_DEPTH} & observation.signals.keys())]
+    if _misses_load_of_some_pods(target, observation) or _lacks_required_signal(policy, observation):
+        return Knowledge.PARTIAL
+    return Knowledge.KNOWN
+
+
+def _misses_load_of_some_pods(target: Target, observation: Observation) -> bool:
+    """Return whether the service may have more load than its pods report."""
+    pods_no_longer_ready = sum(pod.was_ready for pod in target.pods)
+    if 2 * pods_no_longer_ready >= max(target.replicas, 2):
+        return True  # At least half of the pods have lost their readiness, so the load does not reach them.
+
+    expected_pods = min(target.ready_replicas, target.replicas)
+    reporting_pods = observation.value(SignalName.PODS_REPORTING)
+    if reporting_pods is not None and reporting_pods < expected_pods:
+        return True  # A pod that is not scraped is not necessarily idle.
+
+    # A pod whose scrape times out is probably the busiest.
+    responding_pods = observation.value(SignalName.TARGETS_UP) or 0.0
+    return bool(observation.value(SignalName.TARGETS_TIMED_OUT)) and responding_pods < expected_pods
+
+
+def _lacks_required_signal(policy: Policy, observation: Observation) -> bool:
+    """Return whether a signal that this service should have is without a trusted value."""
+    required = [SignalName.IN_FLIGHT]
+    if SignalName.QUEUE_DEPTH in observation.signals:  # Not every framework exports a queue.
+        required.append(SignalName.QUEUE_DEPTH)
     if policy.counts_runs or observation.signal(SignalName.REQUEST_RATE_60).health is not Health.EMPTY:
         required.append(SignalName.REQUEST_RATE_60)
-    return Knowledge.PARTIAL if None in map(observation.value, required) else Knowledge.KNOWN
+    return any(observation.value(name) is None for name in required)
 
 
-def _after_gap(gap: float, ctx: DecisionContext) -> ControllerState:
-    """Return the state adjusted for a gap between decisions, after which scale-in waits for a full window.
+def _after_gap(ctx: DecisionContext, seconds_between_passes: float) -> ControllerState:
+    """Return the state adjusted for a long gap between two passes, or for a clock that has moved backwards.
 
-    The current replica count then counts as needed, as it does for an HPA without history. If the clock moved
-    backwards, timestamps from its future are dropped or reset, so that they neither block nor allow anything.
+    Nothing is known about the load during a gap. A scale-in therefore waits for a full metrics window, and the current
+    replica count counts as needed, as it does for an HPA without history.
     """
     state = ctx.state
-    if gap < 0:
-        kills = replace(state.pod_limit, killed_at=min(state.pod_limit.killed_at, ctx.now), cut_at=ctx.now)
-        state = replace(with_transient_fields(state, ControllerState()), pod_limit=kills, changes=(), tuned_at=ctx.now)
-        state = replace(state, routing=replace(state.routing, stuck=None))
-        state = replace(state, misses=(), experiment=replace(state.experiment, subject=""))
-        state = replace(state, partial_since=None, upstream_bad_since=None, upstream_calm_since=None)
-    interrupted = gap > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
-    if interrupted or not state.needs:
+    if seconds_between_passes < 0:
+        state = _without_future_times(state, ctx.now)
+    was_interrupted = seconds_between_passes > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
+    has_no_history = not state.needs
+    if was_interrupted or has_no_history:
         state = replace(state, needs=(*state.needs, Sample(ctx.now, float(ctx.target.replicas))))
-    return replace(state, known_since=None, partial_since=None) if interrupted else state
+    if was_interrupted:
+        state = replace(state, known_since=None, partial_since=None)
+    return state
+
+
+def _without_future_times(state: ControllerState, now: float) -> ControllerState:
+    """Drop or reset the timestamps that may now lie in the future, so that they neither block nor allow anything."""
+    return replace(
+        with_transient_fields(state, ControllerState()),
+        pod_limit=replace(state.pod_limit, killed_at=min(state.pod_limit.killed_at, now), cut_at=now),
+        changes=(),
+        tuned_at=now,
+        routing=replace(state.routing, stuck=None),
+        misses=(),
+        experiment=replace(state.experiment, subject=""),
+        partial_since=None,
+        upstream_bad_since=None,
+        upstream_calm_since=None,
+    )
 
 
 def _note_knowledge(ctx: DecisionContext) -> ControllerState:
-    """Track since when the load has been known.
-
-    A starting or terminating pod is not scraped for a while, so partial metrics count as a gap only if they last.
-    """
+    """Track since when the load has been known, and for how many observations it has been unknown."""
     state = ctx.state
-    in_part = ctx.knowledge is Knowledge.PARTIAL or queue.is_partial(ctx)
-    partial = (state.partial_since or ctx.now) if in_part else None
-    passing = partial is not None and ctx.now - partial <= state.startup.seconds + RATE_SECONDS
-    complete = not in_part and not ctx.is_load_unknown
-    known = (state.known_since or ctx.now) if complete or passing else None
-    is_expected = ctx.target.replicas or ctx.policy.replicas.queue  # A queue has metrics even without pods.
-    is_blind = ctx.is_load_unknown and is_expected and not sleep.is_unscraped(ctx)
-    blind = state.blind_observations + 1 if is_blind else 0
-    recalled = None if known is None else state.recalled_since
-    return replace(state, known_since=known, partial_since=partial, recalled_since=recalled, blind_observations=blind)
+    if ctx.knowledge is Knowledge.PARTIAL or queue.is_partial(ctx):
+        partial_since = state.partial_since or ctx.now
+        # A starting or terminating pod is not scraped for a while, so partial metrics count as a gap only if they last.
+        counts_as_known = ctx.now - partial_since <= state.startup.seconds + RATE_SECONDS
+    else:
+        partial_since = None
+        counts_as_known = not ctx.is_load_unknown
+
+    should_have_metrics = ctx.target.replicas or ctx.policy.replicas.queue  # A queue has metrics even without pods.
+    is_blind = ctx.is_load_unknown and should_have_metrics and not sleep.is_unscraped(ctx)
+    return replace(
+        state,
+        known_since=(state.known_since or ctx.now) if counts_as_known else None,
+        partial_since=partial_since,
+        recalled_since=state.recalled_since if counts_as_known else None,
+        blind_observations=state.blind_observations + 1 if is_blind else 0,
+    )
 
 
 def _learn_capacity(ctx: DecisionContext) -> ControllerState:
+    """Update a pod's capacity. Without cohort counters, assume the concurrency that pods have often served well."""
     capacity = learn_capacity(ctx)
     if ctx.has_unknown_capacity and capacity.counted is not True:
-        earned = min(earned_runs(ctx.state.served), ctx.policy.workers.usual_max)
-        capacity = replace(capacity, assumed_concurrency=earned if earned > DEFAULT_WORKERS else None)
+        served_runs = min(earned_runs(ctx.state.served), ctx.policy.workers.usual_max)
+        capacity = replace(capacity, assumed_concurrency=served_runs if served_runs > DEFAULT_WORKERS else None)
     return replace(ctx.state, capacity=capacity, recent_runs=remember_runs(ctx, capacity))
 
 
-UPDATES: tuple[tuple[str, Callable[[DecisionContext], Any]], ...] = (
+UPDATES: tuple[tuple[str | None, Callable[[DecisionContext], Any]], ...] = (
     ("startup", learn_startup),
     ("footprint", learn_footprint),
     ("lateness", count_late),
     ("cohort", gather_cohort),
-    ("", _learn_capacity),
-    ("", _note_knowledge),
+    (_WHOLE_STATE, _learn_capacity),
+    (_WHOLE_STATE, _note_knowledge),
     ("reporting_image", queue.reporting_image),
-    ("usage", learn_usage),  # before `learn_kills` marks new kills as counted
+    ("usage", learn_usage),  # This must run before `learn_kills` marks new kills as counted.
     ("pod_limit", learn_kills),
     ("climb", watch_climb),
     ("leak", learn_leak),
     ("ended", count_ended),
-    ("", track_replica_requests),
-    ("", watch_provider),
-    ("", note_outage),
+    (_WHOLE_STATE, track_replica_requests),
+    (_WHOLE_STATE, watch_provider),
+    (_WHOLE_STATE, note_outage),
     ("work", measure_work),
     ("grown", watch_growth),
     ("routing", learn_routing),
     ("backlog", learn_backlog),
     ("crashed_at", watch_crashes),
     ("misses", watch_misses),
-    ("", learn_experiment),
+    (_WHOLE_STATE, learn_experiment),
     ("peak", learn_peak),
     ("served", learn_served_load),
     ("scrape_timeouts", watch_timeouts),
-    ("", note_needs),
+    (_WHOLE_STATE, note_needs),
 )
-"""Each estimator with the field of the state that it returns. A step without a field returns the whole state.
+"""Each estimator, after the field of the controller state that its result replaces.
 
-The order matters: a replica request or the end of an outage discards past load, and later steps read `work`.
+The order matters, because each step sees the results of the earlier ones. For example, a replica request or the end of
+an outage discards the past load before `measure_work` runs, and the steps after it read `work`.
 """
 
 
@@ -168,18 +225,21 @@ def restore(
 ) -> ControllerState:
     """Rebuild the state after a restart, so that scale-in happens no earlier and scale-out no later than without it.
 
-    `history` holds the observations that Prometheus still has, oldest first. Only its load is added to the state that
-    was `stored` in status. The settings `applied` in the pods take precedence over status, which may be one decision
-    behind.
+    Args:
+        policy: The user's spec, with every default filled in.
+        target: The live state of the workload.
+        history: The observations that Prometheus still has, oldest first. Only their load is added to `stored`, which
+            has already learned everything else from them.
+        stored: The state from the object's status.
+        applied: The settings in the pods. They take precedence over the status, which may be one decision behind.
     """
-    state = stored = replace(stored, settings=applied or stored.settings)
-    for past in history:
-        # Pods that started later must not count as missing from an earlier scrape.
-        ready = min(target.ready_replicas, int(past.value(SignalName.PODS_REPORTING) or 0))
-        ctx = build_context(policy, replace(target, ready_replicas=ready, pods=()), past, state, past.evaluated_at)
-        state = replace(
-            with_transient_fields(stored, ctx.state), decided_at=ctx.now, partial_since=ctx.state.partial_since
-        )
+    stored = replace(stored, settings=applied or stored.settings)
+    state = stored
+    for observation in history:
+        ctx = build_context(policy, _target_at(target, observation), observation, state, observation.evaluated_at)
+        state = with_transient_fields(stored, ctx.state)
+        state = replace(state, decided_at=ctx.now, partial_since=ctx.state.partial_since)
+    # As after any gap, the current count counts as needed, and a scale-in waits for a full metrics window.
     needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(
         with_transient_fields(stored, state),
@@ -187,3 +247,9 @@ def restore(
         known_since=None,
         recalled_since=state.known_since,
     )
+
+
+def _target_at(target: Target, observation: Observation) -> Target:
+    """Return the target for a past observation. Pods that started later must not count as missing from it."""
+    reporting_pods = int(observation.value(SignalName.PODS_REPORTING) or 0)
+    return replace(target, ready_replicas=min(target.ready_replicas, reporting_pods), pods=())

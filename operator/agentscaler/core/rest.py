@@ -17,7 +17,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
-from agentscaler.core.constraints.modes import with_existing_replicas
+from agentscaler.core.constraints.replica_requests import with_existing_replicas
 from agentscaler.core.constraints.schedules import apply_schedules, window
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.concurrency import cohorts

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from agentscaler.core.estimators.slo import objectives
-from agentscaler.core.sizing import replicas
+from agentscaler.core.sizing import headroom
 from agentscaler_cli.simulate.engine.model import Routing, Variant
 from agentscaler_cli.simulate.run import prepare, simulate
 from agentscaler_cli.simulate.score import Row
@@ -71,13 +71,13 @@ def test_an_override_reaches_importers_and_is_undone_after_an_exception() -> Non
     inside = []
 
     def fail() -> None:
-        inside.extend([vars(replicas)["caution"], objectives.caution])
+        inside.extend([vars(headroom)["caution"], objectives.caution])
         raise KeyError
 
     with pytest.raises(KeyError), applied(patches({"estimators.slo.objectives.caution": stub})):
         fail()
     assert inside == [stub, stub]
-    assert vars(replicas)["caution"] is objectives.caution is shipped
+    assert vars(headroom)["caution"] is objectives.caution is shipped
 
 
 def test_every_ablation_changes_something_that_the_core_has() -> None:
@@ -104,8 +104,8 @@ def test_an_override_does_not_share_memoized_results_with_the_full_core() -> Non
 def test_an_ablation_is_compared_with_the_full_core(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path))
     load = Exercise("steady", "8 runs/s", Profile(steady(8, 300)), Variant())
-    large = Ablation("a small reserve", {"sizing.replicas._with_reserve": Returns(400.0)}, (load,))
-    same = Ablation("nothing", {"sizing.replicas.SPARE": replicas.SPARE}, (load,))
+    large = Ablation("a small reserve", {"sizing.headroom._with_reserve": Returns(400.0)}, (load,))
+    same = Ablation("nothing", {"sizing.headroom.SPARE_DEVIATIONS": headroom.SPARE_DEVIATIONS}, (load,))
     results = mechanisms.run([large, same], [load], range(3), processes=1)
     assert [results.verdict(large), results.verdict(same)] == [Verdict.HELPS, Verdict.NO_EFFECT]
     assert "| a small reserve | helps | steady | **+" in results.table([large, same])

@@ -18,7 +18,7 @@ from agentscaler.controller.status import conditions
 from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.controller.status.gate import without_obsolete
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
-from agentscaler.core.explanation.report import UNMEASURED
+from agentscaler.core.explanation.metrics import UNMEASURED
 from agentscaler.core.model import values
 from agentscaler.core.model.decision import Decision, Diagnosis
 from agentscaler.core.model.observation import Health, Observation

@@ -1,7 +1,10 @@
-"""Rate limits on the replica count: `behavior` of autoscaling/v2, computed with exact integers.
+"""How far may the replica count change now, under the rate limits of `behavior` in autoscaling/v2?
 
 The rules follow the HPA of Kubernetes 1.36 (`horizontal.go`), with two deliberate differences. The HPA computes
 percentages in floating point, so +10 % of 100 is 111 there and 110 here. The HPA also never scales up from zero.
+
+Example: a policy allows 4 more pods in 60 s. The service has 10 pods, of which 3 were added 20 s ago. The period began
+with 7 pods, so the service may now have 11.
 """
 
 from __future__ import annotations
@@ -9,9 +12,12 @@ from __future__ import annotations
 from agentscaler.core.model.policy import PolicyType, ScalingPolicy, ScalingRules, SelectPolicy
 from agentscaler.core.model.state import Change
 
-REPLICA_COUNT_BOUND, MAX_PERIOD_SECONDS, HPA_TOLERANCE = 1_000_000, 1800.0, 0.1
-"""A replica count that bounds absurd inputs, the longest period of an HPA scaling policy, and the HPA's default
-tolerance."""
+REPLICA_COUNT_BOUND = 1_000_000
+"""A replica count that no real service reaches. It stands for "unlimited", and keeps absurd inputs finite."""
+MAX_PERIOD_SECONDS = 1800.0
+"""The longest period that an HPA's scaling policy may have, in seconds. Older changes need not be remembered."""
+HPA_TOLERANCE = 0.1
+"""The HPA's default tolerance: it skips a change of up to this share of the replicas."""
 HPA_SCALE_UP = ScalingRules(
     policies=(ScalingPolicy(PolicyType.PODS, 4, 15), ScalingPolicy(PolicyType.PERCENT, 100, 15))
 )
@@ -24,14 +30,32 @@ def allowed(current: int, rules: ScalingRules, changes: tuple[Change, ...], now:
     """Return the maximum (`up`) or minimum replica count that the policies of one direction allow now."""
     if rules.select_policy is SelectPolicy.DISABLED:
         return current
-    select = max if up == (rules.select_policy is SelectPolicy.MAX) else min
-    limits = [_limit(current, policy, changes, now, up=up) for policy in rules.policies]
-    return max(select(limits or [REPLICA_COUNT_BOUND]), current) if up else max(min(select(limits or [0]), current), 0)
+    periods = [(policy, _replicas_at_period_start(current, policy, changes, now)) for policy in rules.policies]
+    allows_largest_change = rules.select_policy is SelectPolicy.MAX
+    if up:
+        maximums = [_maximum(policy, start) for policy, start in periods] or [REPLICA_COUNT_BOUND]
+        maximum = max(maximums) if allows_largest_change else min(maximums)
+        return max(maximum, current)
+    minimums = [_minimum(policy, start) for policy, start in periods] or [0]
+    minimum = min(minimums) if allows_largest_change else max(minimums)
+    return max(min(minimum, current), 0)
 
 
-def _limit(current: int, policy: ScalingPolicy, changes: tuple[Change, ...], now: float, *, up: bool) -> int:
-    start = current - sum(c.amount for c in changes if now - c.at < policy.period_seconds)
+def _replicas_at_period_start(current: int, policy: ScalingPolicy, changes: tuple[Change, ...], now: float) -> int:
+    return current - sum(change.amount for change in changes if now - change.at < policy.period_seconds)
+
+
+def _maximum(policy: ScalingPolicy, start: int) -> int:
+    """Return the most replicas that a policy allows in a period that began with `start`. A percentage rounds up."""
     if policy.type is PolicyType.PODS:
-        return start + policy.value if up else start - policy.value
-    # A percentage of zero is zero, so an idle service could never scale up from there.
-    return -(-max(start, 1) * (100 + policy.value) // 100) if up else start * (100 - policy.value) // 100
+        return start + policy.value
+    # A percentage of zero is zero, so a service without pods counts as having one.
+    hundredths = max(start, 1) * (100 + policy.value)
+    return (hundredths + 99) // 100
+
+
+def _minimum(policy: ScalingPolicy, start: int) -> int:
+    """Return the fewest replicas that a policy allows in a period that began with `start`. A percentage rounds down."""
+    if policy.type is PolicyType.PODS:
+        return start - policy.value
+    return start * (100 - policy.value) // 100

@@ -1,4 +1,8 @@
-"""Every answer to "why did it not scale?". `explain`, conditions and decision records take their text from here."""
+"""Every answer to "why did it not scale?", in the words that the user reads.
+
+A `limits.Limit` names one of these causes and provides the numbers for its placeholders. `explain`, the conditions and
+the decision records take their text from here, and so does the list in docs/reference/conditions.md.
+"""
 
 from __future__ import annotations
 
@@ -10,10 +14,10 @@ from agentscaler.api.conditions import Reason
 class Cause(Enum):
     """A named reason why a setting differs from what the load needs.
 
-    Each member has a condition reason and a clause, which is joined into decision summaries and `explain`. A cause that
-    can appear in the ScalingLimited condition also has a full message, free of numbers that change on every pass.
-    A noun that ends in `(s)` agrees with the number before it.
-    Member names become the labels that `explain` prints and decision records store: do not rename them.
+    A member consists of the arguments of `__init__`. Its texts are templates for `str.format`, in which a noun that
+    ends in `(s)` agrees with the number before it: `{min} replica(s)` becomes `1 replica` or `3 replicas`.
+
+    Do not rename a member. Its name becomes the label that `explain` prints and that decision records store.
     """
 
     RARE_RUN = (
@@ -217,6 +221,14 @@ class Cause(Enum):
     MODE = Reason.RECOMMEND_ONLY, "the mode is {mode}, so the recommendation is not applied"
 
     def __init__(self, reason: Reason, clause: str, message: str = "") -> None:
+        """Define a cause.
+
+        Args:
+            reason: The reason of a decision or a condition that this cause determines.
+            clause: A part of a sentence, for decision summaries and `explain`.
+            message: Full sentences for the ScalingLimited condition, if the cause can appear there. They must have no
+                numbers that change in every pass, because each change causes a status write.
+        """
         self.reason = reason
         self.clause = clause
         self.message = message or clause

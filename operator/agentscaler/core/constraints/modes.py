@@ -1,138 +1,104 @@
-"""The user's direct control over settings: replica requests, modes, and the ranges that no limit overrides."""
+"""Which of the recommended settings does the operator apply?
+
+A setting in Auto mode gets the recommendation. In Recommend and Off mode, it gets the user's value, or else keeps its
+live value. A conflict with another controller likewise overrides the recommended replicas.
+
+Invariant: switching a mode to Off under load keeps the capacity that serves the load, unless the user states a value.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
-from typing import TypeVar
+from collections.abc import Iterator
 
 from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.ranges import map_values
 from agentscaler.core.estimators.demand import sleep
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.decision import BindingLimit
-from agentscaler.core.model.policy import BreakerPolicy, CachePolicy, Mode, Policy, Range, ReplicaPolicy
-from agentscaler.core.model.settings import Breaker, Cache, SettingName, Settings, size_of
-from agentscaler.core.model.state import ControllerState, Sample
+from agentscaler.core.model.policy import Mode, Range
+from agentscaler.core.model.settings import SettingName, Settings, size_of
 from agentscaler.core.model.values import replace
-
-_Values = TypeVar("_Values", Cache, Breaker)
-
-
-def with_existing_replicas(policy: Policy, replicas: int) -> Policy:
-    """Raise a default maximum to the size of an adopted workload, because an assumption removes no pod."""
-    bounds = policy.replicas
-    if bounds.assumed_max is None or replicas <= bounds.max:
-        return policy
-    return replace(policy, replicas=replace(bounds, max=replicas))
-
-
-def requested_replicas(policy: Policy, state: ControllerState) -> int | None:
-    """Return `spec.replicas` if it changed since the last decision in Auto mode. Scaling restarts from it once."""
-    replicas = policy.replicas
-    return (
-        replicas.manual if replicas.mode is Mode.AUTO and state.manual_replicas not in {None, replicas.manual} else None
-    )
-
-
-def track_replica_requests(ctx: DecisionContext) -> ControllerState:
-    """Record `spec.replicas`, and whether the Deployment was scaled to zero by hand.
-
-    Zero counts as manual if the last decision kept pods and no schedule allows zero. A zero that the operator wrote
-    does not count, nor one that appears while another autoscaler has the workload. A workload that is adopted at zero
-    stays there, unless it has a queue: zero is then the normal state that any autoscaler leaves behind. The API server
-    records no field manager for a zero that is written through `/scale`, so KEDA's looks like that of `kubectl scale`.
-    """
-    state = ctx.state
-    policy = ctx.policy.replicas
-    target = ctx.target
-    requested = requested_replicas(ctx.policy, ctx.state)
-    last = state.settings if state.decided_at else None  # without a decision, they come from an earlier object
-    had_pods = last.replicas > 0 if last else target.adopted and policy.queue is None
-    manual = had_pods and policy.min > 0 and not (target.sized_by_us or target.put_to_sleep or target.conflict)
-    stopped = ctx.current.replicas == 0 and (state.stopped or manual)
-    state = replace(state, stopped=stopped)
-    if requested is not None:
-        state = replace(state, needs=(Sample(ctx.now, float(requested)),))
-        if requested != target.replicas:  # the earlier load no longer keeps pods
-            state = replace(state, work=(), peaks=())
-        if requested and (ctx.is_paused or target.workers_pending):
-            return state  # the request stays open until it can be applied. A request for zero does not wait.
-        state = replace(state, open_order=max(requested, policy.min))
-    # For a new object, any value except the schema default must have been written by the user.
-    written = policy.manual != (ReplicaPolicy.manual if state.manual_replicas is None else state.manual_replicas)
-    takes_precedence = policy.mode is not Mode.AUTO and (state.manual_takes_precedence or written)
-    return replace(state, manual_replicas=policy.manual, manual_takes_precedence=takes_precedence)
 
 
 def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
-    """Return the settings to apply: the recommendation in Auto mode, else the user's value, else the live value.
+    """Return the settings to apply."""
+    policy = ctx.policy
+    live = ctx.live
+    if ctx.is_stopped:
+        # Never remove pods that another autoscaler or an older object controls.
+        is_controlled_by_another = ctx.target.conflict and not ctx.target.may_grow
+        return live if is_controlled_by_another else replace(live, replicas=0)
 
-    Switching a mode to Off under load therefore keeps the capacity that serves it.
-    The `max` of a pod's setting still applies.
-    """
-    policy, live = ctx.policy, ctx.live
-    if ctx.is_stopped:  # never remove pods that another autoscaler or an older object controls
-        return live if ctx.target.conflict and not ctx.target.may_grow else replace(live, replicas=0)
-    replicas = (
-        min(max(live.replicas, policy.replicas.min), policy.replicas.max) if ctx.is_paused else recommended.replicas
-    )
-    if policy.replicas.mode is not Mode.AUTO:
-        replicas = policy.replicas.manual if ctx.state.manual_takes_precedence else live.replicas
-    if ctx.target.conflict:
-        # Another controller also sets the count. Never scale in, and scale out only when the conflict allows it.
-        replicas = max(replicas, live.replicas) if ctx.target.may_grow else live.replicas
-    if not replicas and policy.replicas.max and _ends_sleep(ctx):
-        replicas = 1
-    kept = live.workers and min(live.workers, policy.workers.max)
-    workers = recommended.workers if policy.workers.mode is Mode.AUTO else policy.workers.initial or kept
-    cache = recommended.cache if policy.cache.mode is Mode.AUTO else map_values(live.cache, policy.cache, _configured)
-    breaker = (
-        recommended.breaker
-        if policy.breaker.mode is Mode.AUTO
-        else map_values(live.breaker, policy.breaker, _configured)
-    )
+    workers = recommended.workers
+    if policy.workers.mode is not Mode.AUTO:
+        workers = policy.workers.initial or _capped(live.workers, policy.workers.max)
+    cache = recommended.cache
+    if policy.cache.mode is not Mode.AUTO:
+        cache = map_values(live.cache, policy.cache, _initial_or_live)
+    breaker = recommended.breaker
+    if policy.breaker.mode is not Mode.AUTO:
+        breaker = map_values(live.breaker, policy.breaker, _initial_or_live)
+    replicas = _replicas_to_apply(ctx, recommended.replicas)
     return replace(recommended, replicas=replicas, workers=workers, cache=cache, breaker=breaker)
 
 
-def _ends_sleep(ctx: DecisionContext) -> bool:
+def _replicas_to_apply(ctx: DecisionContext, recommended: int) -> int:
+    """Return the replica count that the mode, a pause and a conflict allow."""
+    policy = ctx.policy.replicas
+    live = ctx.live.replicas
+    if policy.mode is not Mode.AUTO:
+        replicas = policy.manual if ctx.state.manual_takes_precedence else live
+    elif ctx.is_paused:
+        replicas = min(max(live, policy.min), policy.max)
+    else:
+        replicas = recommended
+
+    if ctx.target.conflict:
+        # Another controller also sets the count. Never scale in, and scale out only if the conflict allows it.
+        replicas = max(replicas, live) if ctx.target.may_grow else live
+    if replicas == 0 and policy.max and _must_end_sleep(ctx):
+        return 1
+    return replicas
+
+
+def _must_end_sleep(ctx: DecisionContext) -> bool:
     """Return whether a sleeping service needs a pod to stay available, because the operator may no longer wake it.
 
     This also holds in a conflict, because an HPA is inactive at zero. A zero that another controller wrote is kept.
     """
-    is_foreign = ctx.target.conflict and ctx.state.settings is not None and ctx.state.settings.replicas > 0
+    last_settings = ctx.state.settings
+    last_decision_kept_pods = last_settings is not None and last_settings.replicas > 0
+    is_foreign_zero = ctx.target.conflict and last_decision_kept_pods
     is_asleep = sleep.standby(ctx).is_running or ctx.target.put_to_sleep
-    return is_asleep and not sleep.may_wake(ctx) and not is_foreign
+    return is_asleep and not sleep.may_wake(ctx) and not is_foreign_zero
+
+
+def _initial_or_live(bounds: Range, live_value: int | None) -> int | None:
+    """Return a value of the cache or the breaker that is not tuned."""
+    return _capped(live_value, bounds.max) if bounds.initial is None else bounds.initial
+
+
+def _capped(live_value: int | None, maximum: int) -> int | None:
+    """Apply the user's maximum, which holds in every mode, to a value that may be unset."""
+    return min(live_value, maximum) if live_value else live_value
 
 
 def manual_overrides(
-    ctx: DecisionContext, recommended: Settings, settings: Settings, kept: tuple[BindingLimit, ...]
+    ctx: DecisionContext, recommended: Settings, applied: Settings, binding_limits: tuple[BindingLimit, ...]
 ) -> Iterator[BindingLimit]:
-    """Yield the conflicts and modes that override all limits, even if a limit in `kept` gives the same value."""
-    for setting, mode in (
-        (SettingName.REPLICAS, ctx.policy.replicas.mode),
-        (SettingName.WORKERS, ctx.policy.workers.mode),
-    ):
-        manual = mode is not Mode.AUTO or (setting is SettingName.REPLICAS and ctx.target.conflict)
-        value, limited = size_of(settings, setting), any(each.knob is setting for each in kept)
-        if value is not None and manual and (limited or value != size_of(recommended, setting)):
-            cause = Cause.OTHER_WRITER if mode is Mode.AUTO else Cause.MODE
+    """Yield the modes and the conflict that keep the replicas or the workers from following the recommendation.
+
+    They override all limits. So they are also named if one of the `binding_limits` happens to give the same value.
+    """
+    modes = {SettingName.REPLICAS: ctx.policy.replicas.mode, SettingName.WORKERS: ctx.policy.workers.mode}
+    for setting, mode in modes.items():
+        if mode is not Mode.AUTO:
+            cause = Cause.MODE
+        elif setting is SettingName.REPLICAS and ctx.target.conflict:
+            cause = Cause.OTHER_WRITER
+        else:
+            continue
+        value = size_of(applied, setting)
+        is_limited = any(limit.knob is setting for limit in binding_limits)
+        if value is not None and (is_limited or value != size_of(recommended, setting)):
             yield BindingLimit(setting, cause.label, value, cause.reason, cause.clause.format(mode=mode))
-
-
-def map_values(
-    values: _Values, policy: CachePolicy | BreakerPolicy, rule: Callable[[Range, int | None], int | None]
-) -> _Values:
-    """Apply a rule to each value and the policy's range of the same name. A value without a range becomes None."""
-    current = vars(values)
-    return replace(
-        values,
-        **{name: bounds and rule(bounds, current[name]) for name, bounds in vars(policy).items() if name in current},
-    )
-
-
-def clamp_to_ranges(values: _Values, policy: CachePolicy | BreakerPolicy) -> _Values:
-    """Return the values clamped to the user's ranges."""
-    return map_values(values, policy, lambda bounds, value: None if value is None else bounds.clamped(value))
-
-
-def _configured(bounds: Range, value: int | None) -> int | None:
-    return (value and min(value, bounds.max)) if bounds.initial is None else bounds.initial

@@ -3,6 +3,9 @@
 Schedules use wall-clock time. Each window is converted to two instants by the rules of RFC 5545: a time that daylight
 saving skips uses the offset before the change, and a time that occurs twice means its first occurrence. A window
 therefore does not flap when the clock changes.
+
+Example: the regular bounds are 2 to 10 replicas. A schedule with `min: 12` makes them 12 to 12 while it is active, and
+one with `max: 0` makes them 0 to 0.
 """
 
 from __future__ import annotations
@@ -15,6 +18,8 @@ from zoneinfo import ZoneInfo
 
 from agentscaler.core.model.policy import Policy, ReplicaPolicy, Schedule
 from agentscaler.core.model.values import replace
+
+_MINUTES_PER_DAY = 24 * 60
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,15 +47,23 @@ def is_active(schedule: Schedule, now: float) -> bool:
     time_zone = zone(schedule.time_zone)
     if time_zone is None:
         return False
-    today, start, end = datetime.fromtimestamp(now, time_zone).date(), schedule.start_minute, schedule.end_minute
-    end = end if end > start else end + 24 * 60
-    days = (day for day in (today, today - timedelta(days=1)) if day.weekday() in schedule.days)
-    return any(_instant(day, start, time_zone) <= now < _instant(day, end, time_zone) for day in days)
+    start_minute = schedule.start_minute
+    end_minute = schedule.end_minute
+    if end_minute <= start_minute:  # The window ends on the next day.
+        end_minute += _MINUTES_PER_DAY
+    today = datetime.fromtimestamp(now, time_zone).date()
+    yesterday = today - timedelta(days=1)
+    return any(
+        _unix_time(day, start_minute, time_zone) <= now < _unix_time(day, end_minute, time_zone)
+        for day in (today, yesterday)
+        if day.weekday() in schedule.days
+    )
 
 
-def _instant(day: date, minute: int, time_zone: tzinfo) -> float:
+def _unix_time(day: date, minute: int, time_zone: tzinfo) -> float:
     """Return the Unix time of a time of day. Arithmetic on an aware datetime uses wall-clock time."""
-    return (datetime(day.year, day.month, day.day, tzinfo=time_zone) + timedelta(minutes=minute)).timestamp()
+    midnight = datetime(day.year, day.month, day.day, tzinfo=time_zone)
+    return (midnight + timedelta(minutes=minute)).timestamp()
 
 
 def window(replicas: ReplicaPolicy, now: float) -> Window | None:
@@ -63,15 +76,12 @@ def window(replicas: ReplicaPolicy, now: float) -> Window | None:
     if not active:
         return None
     names = tuple(schedule.name for schedule in active)
-    lows, highs = _given(each.min for each in active), _given(each.max for each in active)
-    if not lows:
-        return Window(min(replicas.min, *highs), min(highs), names)
-    low = max(lows)
-    return Window(low, max(low, min(highs) if highs else replicas.max), names)
-
-
-def _given(values: Iterable[int | None]) -> list[int]:
-    return [value for value in values if value is not None]
+    minimums = _minimums(active)
+    maximum = min(_maximums(active), default=replicas.max)
+    if not minimums:
+        return Window(min(replicas.min, maximum), maximum, names)
+    minimum = max(minimums)
+    return Window(minimum, max(minimum, maximum), names)
 
 
 def apply_schedules(policy: Policy, replicas: int, now: float) -> Policy:
@@ -80,20 +90,28 @@ def apply_schedules(policy: Policy, replicas: int, now: float) -> Policy:
     A pause extends the bounds to the current `replicas`, as far as any schedule allows. A window that starts or ends
     during a pause therefore moves nothing in the paused direction.
     """
-    bounds = policy.replicas
-    if not bounds.schedules:
+    regular = policy.replicas
+    if not regular.schedules:
         return policy
-    found = window(bounds, now)
-    low, high = (found.min, found.max) if found else (bounds.min, bounds.max)
+    bounds = window(regular, now) or regular
+    minimum = bounds.min
+    maximum = bounds.max
     if policy.paused_scale_in:
-        widest = max([bounds.max, *_given(each.max for each in bounds.schedules)])
-        high = max(high, min(replicas, widest))
+        highest_maximum = max([regular.max, *_maximums(regular.schedules)])
+        maximum = max(maximum, min(replicas, highest_maximum))
     if policy.paused_scale_out:
-        narrowest = min(
-            [bounds.min, *_given(each for schedule in bounds.schedules for each in (schedule.min, schedule.max))]
-        )
-        low = min(low, max(replicas, narrowest))
-    return replace(policy, replicas=replace(bounds, min=low, max=high))
+        # A schedule's maximum can lower the minimum too.
+        lowest_minimum = min([regular.min, *_minimums(regular.schedules), *_maximums(regular.schedules)])
+        minimum = min(minimum, max(replicas, lowest_minimum))
+    return replace(policy, replicas=replace(regular, min=minimum, max=maximum))
+
+
+def _minimums(schedules: Iterable[Schedule]) -> list[int]:
+    return [schedule.min for schedule in schedules if schedule.min is not None]
+
+
+def _maximums(schedules: Iterable[Schedule]) -> list[int]:
+    return [schedule.max for schedule in schedules if schedule.max is not None]
 
 
 def unknown_zone(policy: Policy) -> str:

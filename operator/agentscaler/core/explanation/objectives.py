@@ -1,4 +1,10 @@
-"""The conditions on objectives: which are missed or have no data, and what the operator does about it."""
+"""The conditions on objectives: which are missed or have no data, and what the operator does about it.
+
+For example, ObjectivesMet can have these two lines:
+
+    latency is missed. The operator is testing whether more pods help.
+    memory has no data. Set resources.limits.memory.
+"""
 
 from __future__ import annotations
 
@@ -16,12 +22,13 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode
 
 MEMORY_DELAY_SECONDS = 180.0
-"""The kubelet's metrics of a new pod can arrive this long after the pod's own."""
-_OF_RUNS = {
+"""How long, in seconds, memory metrics may be missing. The kubelet's can arrive this much later than a pod's own."""
+_MAPPING_REMEDIES = {
     Objective.LATENCY: "Give the histogram buckets around the target, or map another in spec.signals.overrides.latency",
     Objective.ERROR_RATE: "Map counters in spec.signals.overrides.requests and failedRequests",
 }
-_TIMED_OUT = "The scrapes of some pods time out, as they do when runs wait for a thread."
+"""The objectives that are measured from the agent's runs, each with the remedy for a missing metric."""
+_SCRAPES_TIME_OUT = "The scrapes of some pods time out, as they do when runs wait for a thread."
 _AFTER_CRASH = (
     "The agent has recently crashed. Run `kubectl logs --previous` to see why. "
     "If its heap was full, raise the memory limit or spec.tuning.replicas.min."
@@ -30,12 +37,14 @@ _AFTER_CRASH = (
 
 def objectives_met(ctx: DecisionContext) -> Condition:
     """Return the ObjectivesMet condition. Its message has one line for each objective that needs attention."""
-    kind, missed = ConditionType.OBJECTIVES_MET, misses.missed(ctx)
+    kind = ConditionType.OBJECTIVES_MET
+    missed = misses.missed(ctx)
     lines = [f"{name} is missed. {_hidden_wait(ctx, name)}{_response(ctx, name)}" for name in missed]
-    if misses.has_crashed(ctx):  # this also explains missing metrics
+    if misses.has_crashed(ctx):  # A crash also explains missing metrics, so they get no line of their own.
         lines.append(f"{Objective.ERROR_RATE} may omit lost runs. {_AFTER_CRASH}")
     else:
-        lines += [f"{name} has no data. {remedy}" for name, remedy in _without_data(ctx) if name not in missed]
+        without_data = _objectives_without_data(ctx)
+        lines += [f"{name} has no data. {remedy}" for name, remedy in without_data if name not in missed]
     if missed:
         return Condition(kind, False, Reason.OBJECTIVE_MISSED, "\n".join(lines))
     if lines:
@@ -44,8 +53,9 @@ def objectives_met(ctx: DecisionContext) -> Condition:
 
 
 def objective_unreachable(ctx: DecisionContext) -> Condition:
-    """Return whether more pods cannot meet the latency objective."""
-    kind, is_missed = ConditionType.OBJECTIVE_UNREACHABLE, Objective.LATENCY in misses.missed(ctx)
+    """Return the ObjectiveUnreachable condition, which is true if more pods cannot meet the latency objective."""
+    kind = ConditionType.OBJECTIVE_UNREACHABLE
+    is_missed = Objective.LATENCY in misses.missed(ctx)
     if latency.is_out_of_reach(ctx):
         why = (
             "Runs take longer than spec.objectives.latency allows even without waiting, so more pods would not help. "
@@ -66,38 +76,51 @@ def objective_unreachable(ctx: DecisionContext) -> Condition:
 
 def lacks_memory(ctx: DecisionContext) -> bool:
     """Return whether the memory objective has had no metric for longer than new pods explain."""
-    since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
+    load_known_since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
     is_needed = ctx.target.ready_replicas > 0 and ctx.policy.objectives.memory_ratio is not None
     is_empty = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).health is Health.EMPTY
-    return is_needed and is_empty and ctx.now - since > MEMORY_DELAY_SECONDS
+    return is_needed and is_empty and ctx.now - load_known_since > MEMORY_DELAY_SECONDS
 
 
-def _without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
+def _objectives_without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
+    """Yield each objective that cannot be measured, with the remedy."""
     # Pods that have lost their readiness may be overloaded, whereas those that are still starting have no runs.
-    if not ctx.target.ready_replicas and not any(pod.was_ready for pod in ctx.target.pods):
+    has_started_pods = ctx.target.ready_replicas or any(pod.was_ready for pod in ctx.target.pods)
+    if not has_started_pods:
         return
+    # The queue wait is left out, because only a gate or the agent contract measures a queue.
     targets = misses.targets(ctx)
-    if ctx.is_load_unknown:
-        # Memory has another source, and only a gate or the agent contract measures a queue.
-        yield from ((name, "See the MetricsAvailable condition.") for name in _OF_RUNS if name in targets)
+    run_objectives = [objective for objective in _MAPPING_REMEDIES if objective in targets]
+    if ctx.is_load_unknown:  # Memory has another source, so it is not listed here.
+        yield from ((objective, "See the MetricsAvailable condition.") for objective in run_objectives)
         return
     if scrapes.timed_out_pods(ctx):
-        yield from ((name, _TIMED_OUT) for name in _OF_RUNS if name in targets)
+        yield from ((objective, _SCRAPES_TIME_OUT) for objective in run_objectives)
         return
-    # While no run ends, or none succeeds, there is nothing to measure.
-    has_runs = ctx.value(SignalName.REQUEST_RATE_60) != 0 and ctx.amount(SignalName.ERROR_RATIO) < 1
-    is_impossible = any(reason == Reason.SIGNALS_INVALID for reason, _ in ctx.observation.problems)
-    for name, mapping_remedy in _OF_RUNS.items():
-        health = ctx.observation.signal(misses.SIGNALS[name]).health
-        remedy = "See the MetricsAvailable condition" if is_impossible else mapping_remedy
-        if name in targets and has_runs and health in {Health.EMPTY, Health.INVALID}:
-            yield name, f"{remedy}."
-        elif name in targets and health in {Health.ERROR, Health.STALE}:
-            yield name, "Its query fails or its samples are old. Run `agentscaler explain` for details."
+
+    for objective in run_objectives:
+        remedy = _remedy_for_signal(ctx, objective)
+        if remedy:
+            yield objective, remedy
     if ctx.target.memory_limit_bytes is None and ctx.policy.objectives.memory_ratio is not None:
         yield Objective.MEMORY, "Set resources.limits.memory."
     elif lacks_memory(ctx):
         yield Objective.MEMORY, "Have Prometheus scrape cAdvisor, or set spec.signals.overrides.memory."
+
+
+def _remedy_for_signal(ctx: DecisionContext, objective: Objective) -> str:
+    """Return what to do about the signal of the latency or error objective, or an empty string if nothing is wrong."""
+    health = ctx.observation.signal(misses.SIGNALS[objective]).health
+    if health in {Health.ERROR, Health.STALE}:
+        return "Its query fails or its samples are old. Run `agentscaler explain` for details."
+    # While no run ends, or none succeeds, there is nothing to measure.
+    has_successful_runs = ctx.value(SignalName.REQUEST_RATE_60) != 0 and ctx.amount(SignalName.ERROR_RATIO) < 1
+    if health not in {Health.EMPTY, Health.INVALID} or not has_successful_runs:
+        return ""
+    has_invalid_values = any(reason == Reason.SIGNALS_INVALID for reason, _ in ctx.observation.problems)
+    if has_invalid_values:
+        return "See the MetricsAvailable condition."
+    return f"{_MAPPING_REMEDIES[objective]}."
 
 
 def _hidden_wait(ctx: DecisionContext, name: Objective) -> str:
@@ -114,16 +137,19 @@ def _response(ctx: DecisionContext, name: Objective) -> str:
     if provider.is_failing(ctx) or bottleneck.is_shared(ctx):
         return "The model provider or another shared dependency is the cause, so more pods would not help."
     if name is Objective.QUEUE_WAIT:
-        return _obstacle(ctx) or "The operator adds capacity while runs are queued, and then keeps more headroom."
+        response = "The operator adds capacity while runs are queued, and then keeps more headroom."
+        return _obstacle_to_scale_out(ctx) or response
     if name is Objective.LATENCY and latency.is_out_of_reach(ctx):
         return "Runs take too long even without waiting. Make them faster, or relax the objective."
     if experiment.is_futile(ctx, name):
         return "More pods did not help. Check the agent and its dependencies, or relax the objective."
-    return _obstacle(ctx) or _progress(ctx)
+    return _obstacle_to_scale_out(ctx) or _experiment_status(ctx)
 
 
-def _progress(ctx: DecisionContext) -> str:
-    if attempt := ctx.state.experiment.attempt:
+def _experiment_status(ctx: DecisionContext) -> str:
+    """Say what the experiment with more or fewer pods is doing about a miss."""
+    attempt = ctx.state.experiment.attempt
+    if attempt:
         return f"The operator is testing whether {'more pods help' if attempt.adds else 'fewer pods suffice'}."
     if ctx.policy.state_in_memory:
         return "The operator tests no additional pods, because it cannot remove pods that keep state in memory."
@@ -131,15 +157,20 @@ def _progress(ctx: DecisionContext) -> str:
 
 
 def _response_to_memory(ctx: DecisionContext) -> str:
-    needed = max(crowding.memory_replicas(ctx) if ctx.work else 0, crowding.replicas_after_kills(ctx))
-    if 2 * needed > ctx.current.replicas:
-        return _obstacle(ctx) or "The operator sizes the replicas for the memory that runs use."
+    """Say whether the operator lowers the memory of a pod by more replicas or by fewer workers, or cannot lower it."""
+    for_runs = crowding.memory_replicas(ctx) if ctx.work else 0
+    replicas_for_memory = max(for_runs, crowding.replicas_after_kills(ctx))
+    memory_needs_most_replicas = 2 * replicas_for_memory > ctx.current.replicas
+    if memory_needs_most_replicas:
+        return _obstacle_to_scale_out(ctx) or "The operator sizes the replicas for the memory that runs use."
     if not ctx.limits_runs or is_memory_fixed(ctx):
         return "Fewer runs per pod are not known to help. Raise the memory limit, or check for a leak."
-    return "Tuning is paused." if ctx.is_paused else "The operator lowers the workers and the cache to what fits."
+    if ctx.is_paused:
+        return "Tuning is paused."
+    return "The operator lowers the workers and the cache to what fits."
 
 
-def _obstacle(ctx: DecisionContext) -> str:
+def _obstacle_to_scale_out(ctx: DecisionContext) -> str:
     """Return why no pod can be added, or an empty string."""
     replicas = ctx.policy.replicas
     if replicas.mode is not Mode.AUTO or ctx.policy.paused_scale_out:

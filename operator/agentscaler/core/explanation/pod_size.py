@@ -6,12 +6,16 @@
 
 The limit keeps the current workers. Workers grow into whatever limit they get, so a limit that was sized for more or
 fewer of them would lead to another recommendation.
+
+Example: a pod uses 400 MiB plus 20 MiB per run, or 800 MiB with its 20 workers. With a memory objective of 80 %, it
+needs a limit of 1000 MiB, which is rounded up to 1008 MiB.
 """
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from math import ceil
+from typing import NamedTuple
 
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
 from agentscaler.core.estimators.memory.footprint import Line, fitted_line
@@ -19,16 +23,25 @@ from agentscaler.core.estimators.memory.usage import trends_upward
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
+from agentscaler.core.model.usage import Usage
 from agentscaler.core.model.wording import counted, duration
 
-MIN_USAGE_SECONDS, MIN_USAGE_RUNS = 3600.0, 100.0
-"""A pod size is recommended only after this much measured time and this many completed runs with the current image."""
-SIZE_MARGIN, KILLED_MARGIN = 1.15, 1.25
-"""A recommended CPU request or memory limit is at least the first multiple of the measured peak. After an OOM kill, the
-memory limit is at least the second multiple of the limit at that time."""
+MIN_USAGE_SECONDS = 3600.0
+"""The time, in seconds, for which the current image must be measured. A shorter time would miss more peaks."""
+MIN_USAGE_RUNS = 100.0
+"""The runs that the current image must have completed. An idle service shows nothing about the needs of its runs."""
+SIZE_MARGIN = 1.15
+"""The lowest CPU request and memory limit, as a multiple of the measured peak. Scrapes miss short spikes."""
+KILLED_MARGIN = 1.25
+"""The lowest memory limit after an OOM kill, as a multiple of the limit at that time. The true need is unknown."""
 THROTTLED_SHARE = 0.85
-"""Above this share of the CPU limit, the measured use may show the limit and not the need."""
-_BYTES_STEP, _STEPS_PER_CORE, _DAY_SECONDS = 16 * 2**20, 100, 86_400
+"""The share of the CPU limit above which the measured use may show the limit, and not the need."""
+_MEBIBYTE = 2**20
+_MEMORY_STEP_BYTES = 16 * _MEBIBYTE
+"""Memory is rounded up to a multiple of this size, which gives round numbers for a manifest."""
+_STEPS_PER_CORE = 100
+"""CPU is rounded up to a hundredth of a core, which is 10m."""
+_DAY_SECONDS = 86_400
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,94 +61,144 @@ class PodSize:
     recommended: Resources
     replicas: int
     evidence: tuple[str, ...]
+    """Sentences for the user."""
 
     @property
     def saved_cores(self) -> float | None:
         """The requested CPU that all replicas would give up. It is negative if they need more."""
-        now, then = self.current.cpu_request_cores, self.recommended.cpu_request_cores
-        return None if now is None or then is None else round((now - then) * self.replicas, 3)
+        current = self.current.cpu_request_cores
+        recommended = self.recommended.cpu_request_cores
+        if current is None or recommended is None:
+            return None
+        return round((current - recommended) * self.replicas, 3)
 
     @property
     def saved_bytes(self) -> int | None:
-        """The same for requested memory."""
-        now, then = self.current.memory_request_bytes, self.recommended.memory_request_bytes
-        return None if now is None or then is None else (now - then) * self.replicas
+        """The requested memory that all replicas would give up. It is negative if they need more."""
+        current = self.current.memory_request_bytes
+        recommended = self.recommended.memory_request_bytes
+        if current is None or recommended is None:
+            return None
+        return (current - recommended) * self.replicas
+
+
+class _MemorySize(NamedTuple):
+    """The recommended memory, and the sentences that justify it."""
+
+    request_bytes: int | None
+    limit_bytes: int | None
+    evidence: str
 
 
 def recommend_size(policy: Policy, target: Target, state: ControllerState) -> PodSize:
     """Return the size that the learned state supports."""
     current = Resources(target.cpu_request_cores, target.memory_request_bytes, target.memory_limit_bytes)
     usage = state.usage
-    measured = f"{duration(usage.seconds)} and {counted(int(usage.runs), 'completed run')}"
-    killed = (f"A pod was OOMKilled at a limit of {_size(usage.killed_bytes)}.",) if usage.killed_bytes else ()
+    extent = f"{duration(usage.seconds)} and {counted(int(usage.runs), 'completed run')}"
+    kill_evidence: tuple[str, ...] = ()
+    if usage.killed_bytes:
+        kill_evidence = (f"A pod was OOMKilled at a limit of {_format_size(usage.killed_bytes)}.",)
     if usage.seconds < MIN_USAGE_SECONDS or usage.runs < MIN_USAGE_RUNS:
         why = (
-            f"Not enough data: the memory of this image was measured for {measured}. "
+            f"Not enough data: the memory of this image was measured for {extent}. "
             f"A recommendation needs {duration(MIN_USAGE_SECONDS)} and {MIN_USAGE_RUNS:.0f} runs."
         )
-        return PodSize(current, Resources(), target.replicas, (why, *killed))
-    partial = " That is less than a day, so it may not include the peak load." if usage.seconds < _DAY_SECONDS else ""
-    cores, of_cpu = _cpu(target, state)
-    request, limit, of_memory = _memory(policy, target, state)
-    evidence = (f"Measured for {measured}.{partial}", of_cpu, of_memory, *killed)
-    return PodSize(current, Resources(cores, request, limit), target.replicas, evidence)
+        return PodSize(current, Resources(), target.replicas, (why, *kill_evidence))
+
+    extent_evidence = f"Measured for {extent}."
+    if usage.seconds < _DAY_SECONDS:
+        extent_evidence += " That is less than a day, so it may not include the peak load."
+    cores, cpu_evidence = _recommend_cpu(target, usage)
+    memory = _recommend_memory(policy, target, state)
+    recommended = Resources(cores, memory.request_bytes, memory.limit_bytes)
+    evidence = (extent_evidence, cpu_evidence, memory.evidence, *kill_evidence)
+    return PodSize(current, recommended, target.replicas, evidence)
 
 
-def _cpu(target: Target, state: ControllerState) -> tuple[float | None, str]:
-    peak, limit = state.usage.peak_cores, target.cpu_limit_cores
-    if not peak:
+def _recommend_cpu(target: Target, usage: Usage) -> tuple[float | None, str]:
+    """Return the CPU request in cores, and its evidence."""
+    peak_cores = usage.peak_cores
+    if not peak_cores:
         return None, "Not enough data for CPU: Prometheus has no CPU metric for the pods."
-    cores = ceil(SIZE_MARGIN * peak * _STEPS_PER_CORE) / _STEPS_PER_CORE
-    why = f"An average pod used up to {ceil(1000 * peak)}m CPU over 5 minutes."
-    if limit and peak > THROTTLED_SHARE * limit:
-        why += " That is close to its CPU limit, so it may need more."
-    return min(cores, limit or cores), why  # Kubernetes rejects a request above the limit
+    limit_cores = target.cpu_limit_cores
+    request_cores = ceil(SIZE_MARGIN * peak_cores * _STEPS_PER_CORE) / _STEPS_PER_CORE
+    evidence = f"An average pod used up to {ceil(1000 * peak_cores)}m CPU over 5 minutes."
+    if limit_cores:
+        request_cores = min(request_cores, limit_cores)  # Kubernetes rejects a request above the limit.
+        if peak_cores > THROTTLED_SHARE * limit_cores:
+            evidence += " That is close to its CPU limit, so it may need more."
+    return request_cores, evidence
 
 
-def _memory(policy: Policy, target: Target, state: ControllerState) -> tuple[int | None, int | None, str]:
-    usage, line = state.usage, fitted_line(state.footprint)
+def _recommend_memory(policy: Policy, target: Target, state: ControllerState) -> _MemorySize:
+    """Return the memory for the measured peak, raised to what the memory model predicts for a full pod."""
     if state.leak is not None:
-        return None, None, "No memory size is recommended, because a leak fills any limit."
-    peak = f"The largest pod used up to {_size(usage.peak_bytes)}."
-    request = max(usage.peak_bytes, usage.killed_bytes)
-    limit = max(SIZE_MARGIN * usage.peak_bytes, KILLED_MARGIN * usage.killed_bytes)
-    workers = (state.settings.workers if state.settings else None) or policy.workers.initial
-    if line is None or not workers:
-        why = "The memory of a pod with all workers busy is not known yet, so the limit is not lowered."
-        return *_without_lowering(target, request, limit), f"{peak} {why}"
-    line = Line(line.base + _cache_bytes(policy, state), line.run)
-    full = line.base + workers * line.run
-    limit = max(limit, full / (policy.objectives.memory_ratio or 1.0), full + state.footprint.excess_bytes)
-    why = f"A pod uses {_size(line.base)} plus {_size(line.run)} per run, "
-    why += f"or {_size(full)} with {counted(workers, 'worker')}."
-    if (ceiling := lowest_ceiling(state.capacity)) is not None:
-        request = max(request, line.base + min(ceiling.runs, workers) * line.run)
-        why += f" Its concurrency ceiling is {counted(ceiling.runs, 'run')}."
-    # A leak is only reported near the limit, so an oversized pod hides one.
-    if usage.seconds - usage.grown_seconds < min(usage.seconds / 2, _DAY_SECONDS) or trends_upward(usage):
-        why += " Its memory is still growing, so the limit is not lowered."
-        return *_without_lowering(target, request, limit), f"{peak} {why}"
-    return _rounded_up(request), _rounded_up(limit), f"{peak} {why}"
+        return _MemorySize(None, None, "No memory size is recommended, because a leak fills any limit.")
+    usage = state.usage
+    request_bytes = max(usage.peak_bytes, usage.killed_bytes)
+    limit_bytes = max(SIZE_MARGIN * usage.peak_bytes, KILLED_MARGIN * usage.killed_bytes)
+    evidence = f"The largest pod used up to {_format_size(usage.peak_bytes)}."
+
+    model = _model_with_cache(policy, state)
+    tuned_workers = state.settings.workers if state.settings else None
+    workers = tuned_workers or policy.workers.initial
+    if model is None or not workers:
+        evidence += " The memory of a pod with all workers busy is not known yet, so the limit is not lowered."
+        return _without_lowering_limit(target, request_bytes, limit_bytes, evidence)
+
+    full_pod_bytes = model.base + workers * model.run
+    for_objective = full_pod_bytes / (policy.objectives.memory_ratio or 1.0)
+    for_largest_run = full_pod_bytes + state.footprint.excess_bytes
+    limit_bytes = max(limit_bytes, for_objective, for_largest_run)
+    evidence += (
+        f" A pod uses {_format_size(model.base)} plus {_format_size(model.run)} per run,"
+        f" or {_format_size(full_pod_bytes)} with {counted(workers, 'worker')}."
+    )
+    ceiling = lowest_ceiling(state.capacity)
+    if ceiling is not None:
+        request_bytes = max(request_bytes, model.base + min(ceiling.runs, workers) * model.run)
+        evidence += f" Its concurrency ceiling is {counted(ceiling.runs, 'run')}."
+    if _is_still_growing(usage):
+        evidence += " Its memory is still growing, so the limit is not lowered."
+        return _without_lowering_limit(target, request_bytes, limit_bytes, evidence)
+    return _MemorySize(_rounded_up(request_bytes), _rounded_up(limit_bytes), evidence)
 
 
-def _without_lowering(target: Target, request: float, limit: float) -> tuple[int, int | None]:
-    """Return the request, and the current limit unless it is too low. Kubernetes rejects a request above the limit."""
-    kept = target.memory_limit_bytes
-    if kept and kept >= limit:
-        return min(_rounded_up(request), kept), kept
-    return _rounded_up(request), kept and _rounded_up(limit)
+def _model_with_cache(policy: Policy, state: ControllerState) -> Line | None:
+    """Return the memory model with the size that the agent's cache may reach, which the learned model leaves out."""
+    line = fitted_line(state.footprint)
+    if line is None:
+        return None
+    cache_bytes = 0
+    if state.settings is not None and not policy.cache.in_sidecar:
+        cache_bytes = state.settings.cache.max_bytes or 0
+    return Line(line.base + cache_bytes, line.run)
 
 
-def _cache_bytes(policy: Policy, state: ControllerState) -> int:
-    """Return the size that the agent's cache may reach, which the memory model leaves out."""
-    if policy.cache.in_sidecar or state.settings is None:
-        return 0
-    return state.settings.cache.max_bytes or 0
+def _is_still_growing(usage: Usage) -> bool:
+    """Return whether the memory may be leaking. A leak is reported only near the limit, so a large limit hides it."""
+    seconds_without_growth = usage.seconds - usage.grown_seconds
+    has_grown_recently = seconds_without_growth < min(usage.seconds / 2, _DAY_SECONDS)
+    return has_grown_recently or trends_upward(usage)
 
 
-def _rounded_up(size: float) -> int:
-    return ceil(size / _BYTES_STEP) * _BYTES_STEP
+def _without_lowering_limit(target: Target, request_bytes: float, limit_bytes: float, evidence: str) -> _MemorySize:
+    """Recommend the current limit unless it is too low. A container without a limit gets none."""
+    current_limit = target.memory_limit_bytes
+    request = _rounded_up(request_bytes)
+    if not current_limit:
+        return _MemorySize(request, current_limit, evidence)
+    if current_limit >= limit_bytes:
+        # Kubernetes rejects a request above the limit.
+        return _MemorySize(min(request, current_limit), current_limit, evidence)
+    return _MemorySize(request, _rounded_up(limit_bytes), evidence)
 
 
-def _size(size: float) -> str:
-    return f"{size / 2**20:.{0 if size >= 10 * 2**20 else 1}f}Mi"
+def _rounded_up(size_bytes: float) -> int:
+    return ceil(size_bytes / _MEMORY_STEP_BYTES) * _MEMORY_STEP_BYTES
+
+
+def _format_size(size_bytes: float) -> str:
+    """Format a size such as `512Mi`, with one decimal below 10 MiB."""
+    decimals = 0 if size_bytes >= 10 * _MEBIBYTE else 1
+    return f"{size_bytes / _MEBIBYTE:.{decimals}f}Mi"

@@ -1,10 +1,13 @@
-"""Circuit breaker tuning. The cost of an open breaker decides the direction.
+"""When should the circuit breaker open, and for how long? The cost of an open breaker decides the direction.
 
-A gate's breaker holds calls and closes on the first success, so it should open early while the provider is unreliable.
-An agent's own breaker fails every run while it is open, so it should open late and try again soon.
+- A gate's breaker holds calls and closes on the first success. It should open early while the provider is unreliable.
+- An agent's own breaker fails every run while it is open. It should open late and try again soon.
 
-Rates lag by a minute, so the end of a wave of errors looks like a partial outage. A breaker therefore moves only once,
-until the provider has been healthy for a long time.
+Invariant: a breaker has either its initial values or those for a failing provider. Rates lag by a minute, so the end of
+a wave of errors looks like a partial outage. A breaker that followed the rates would therefore keep changing.
+
+Example: the threshold may be 20 to 80 %, and starts at 50 %. When calls fail, a gate's breaker gets 20 % and an agent's
+own gets 80 %. Both return to 50 % after the provider has been healthy for 15 minutes.
 """
 
 from __future__ import annotations
@@ -19,52 +22,89 @@ from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
 
 RECOVERY_SECONDS = 900.0
-"""Time for which the provider must be healthy before the breaker is reset. It outlasts the gaps between waves."""
+"""The time, in seconds, for which the provider must be healthy before the breaker is reset.
+
+It outlasts the gaps between waves of errors.
+"""
+DEFAULT_THRESHOLD_PERCENT = 50
+"""The percentage of failed calls that opens the breaker, unless the user sets `initial`. resilience4j has the same."""
+DEFAULT_OPEN_SECONDS = 30
+"""The time, in seconds, for which the breaker stays open, unless the user sets `initial`.
+
+A longer time sends fewer calls to a failing provider, but notices its recovery later.
+"""
 
 
 def initial_breaker(policy: BreakerPolicy) -> Breaker:
-    """Return the threshold and the open wait for a healthy provider."""
-    threshold, wait = policy.failure_rate_threshold_percent, policy.wait_duration_in_open_state_seconds
-    return Breaker(threshold.start(50) if threshold else None, wait.start(30) if wait else None)
+    """Return the threshold and the open time for a healthy provider. A value without a range stays unset."""
+    threshold = policy.failure_rate_threshold_percent
+    open_seconds = policy.wait_duration_in_open_state_seconds
+    return Breaker(
+        failure_rate_threshold_percent=threshold.start(DEFAULT_THRESHOLD_PERCENT) if threshold else None,
+        wait_duration_in_open_state_seconds=open_seconds.start(DEFAULT_OPEN_SECONDS) if open_seconds else None,
+    )
 
 
 def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Adapt the breaker when calls begin to fail, and reset it after the provider has recovered.
-
-    Only failed calls count, not rejected ones. The initial window holds few calls, because the usual library default of
-    100 calls never fills at an agent's call rate.
-    """
-    policy, since = ctx.policy.breaker, ctx.state.upstream_bad_since
-    is_held = ctx.is_paused or proposal.is_edited(SettingName.CIRCUIT_BREAKER)
-    if policy.mode is Mode.OFF or is_held or not ctx.has_setting(SettingName.CIRCUIT_BREAKER):
+    """Adapt the breaker when calls begin to fail, and reset it after the provider has recovered."""
+    policy = ctx.policy.breaker
+    if policy.mode is Mode.OFF or ctx.is_paused or proposal.is_edited(SettingName.CIRCUIT_BREAKER):
+        return proposal
+    if not ctx.has_setting(SettingName.CIRCUIT_BREAKER):
         return proposal
     initial = initial_breaker(policy)
-    percent, seconds = initial.failure_rate_threshold_percent, initial.wait_duration_in_open_state_seconds
-    first = Breaker(percent, seconds, int(RATE_SECONDS), MIN_CALLS, permitted_calls_in_half_open_state=1)
-    current = replace(
-        first, **{name: value for name, value in vars(proposal.settings.breaker).items() if value is not None}
+    breaker = _with_first_values(proposal.settings.breaker, initial)
+    proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, breaker, Reason.INITIAL, "initial values")
+    if ctx.state.upstream_bad_since is None:
+        return _reset_after_recovery(ctx, proposal, initial)
+    return _adapt_to_failures(policy, proposal)
+
+
+def _with_first_values(breaker: Breaker, initial: Breaker) -> Breaker:
+    """Return the breaker with a first value for each field that has none yet."""
+    first_values = replace(
+        initial,
+        sliding_window_seconds=int(RATE_SECONDS),
+        # The usual default of libraries is 100 calls, which an agent's call rate never reaches within the window.
+        minimum_number_of_calls=MIN_CALLS,
+        permitted_calls_in_half_open_state=1,
     )
-    proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, current, Reason.INITIAL, "initial values")
-    start = replace(current, failure_rate_threshold_percent=percent, wait_duration_in_open_state_seconds=seconds)
-    if since is None:
-        if start == current or ctx.now - (ctx.state.upstream_calm_since or ctx.now) < RECOVERY_SECONDS:
-            return proposal
-        start = replace(start, permitted_calls_in_half_open_state=1)
-        return _propose(
-            proposal, start, Reason.UPSTREAM_RECOVERED, "the provider is healthy, so the breaker has its initial values"
-        )
-    threshold, wait = policy.failure_rate_threshold_percent, policy.wait_duration_in_open_state_seconds
+    current_values = {name: value for name, value in vars(breaker).items() if value is not None}
+    return replace(first_values, **current_values)
+
+
+def _reset_after_recovery(ctx: DecisionContext, proposal: Proposal, initial: Breaker) -> Proposal:
+    """Restore the initial values once the provider has been healthy for long enough."""
+    breaker = proposal.settings.breaker
+    restored = replace(
+        breaker,
+        failure_rate_threshold_percent=initial.failure_rate_threshold_percent,
+        wait_duration_in_open_state_seconds=initial.wait_duration_in_open_state_seconds,
+    )
+    healthy_seconds = ctx.now - (ctx.state.upstream_calm_since or ctx.now)
+    if restored == breaker or healthy_seconds < RECOVERY_SECONDS:
+        return proposal
+    restored = replace(restored, permitted_calls_in_half_open_state=1)
+    why = "the provider is healthy, so the breaker has its initial values"
+    return _propose(proposal, restored, Reason.UPSTREAM_RECOVERED, why)
+
+
+def _adapt_to_failures(policy: BreakerPolicy, proposal: Proposal) -> Proposal:
+    """Move the breaker to the end of the user's ranges at which a failing provider does the least harm."""
+    breaker = proposal.settings.breaker
+    threshold = policy.failure_rate_threshold_percent
+    open_seconds = policy.wait_duration_in_open_state_seconds
     if policy.in_sidecar:
-        tuned = replace(current, failure_rate_threshold_percent=threshold.min if threshold else None)
+        adapted = replace(breaker, failure_rate_threshold_percent=threshold.min if threshold else None)
         effect = "opens sooner"
     else:
-        tuned = replace(
-            current,
+        adapted = replace(
+            breaker,
             failure_rate_threshold_percent=threshold.max if threshold else None,
-            wait_duration_in_open_state_seconds=wait.min if wait else None,
+            wait_duration_in_open_state_seconds=open_seconds.min if open_seconds else None,
         )
         effect = "rejects fewer calls that could succeed"
-    return _propose(proposal, tuned, Reason.UPSTREAM_FAILING, f"provider calls have failed, so the breaker {effect}")
+    return _propose(proposal, adapted, Reason.UPSTREAM_FAILING, f"provider calls have failed, so the breaker {effect}")
 
 
 def _propose(proposal: Proposal, breaker: Breaker, reason: Reason, why: str) -> Proposal:

@@ -1,82 +1,54 @@
-"""Cache tuning: the cache gets the memory that runs do not need, and its TTL grows if entries expire.
+"""How large should a pod's cache be, and how long should it keep an entry?
 
-That memory is free, so a cache grows without having to show a benefit. It may be unable to show one: a job that repeats
-gets no hit until all of its entries fit and last.
+The cache gets the memory that runs do not need. That memory is free, so a cache that evicts entries grows without
+having to show a benefit. It may be unable to show one: a job that repeats gets no hit until all of its entries fit and
+last. For the same reason, the TTL rises to its maximum if many entries expire.
+
+Invariant: runs take precedence. The cache shrinks at once if workers need its memory, and grows only in steps.
+
+Example: a cache of 64 MiB evicts one entry for every five misses, and the workers leave 200 MiB. It grows to 128 MiB,
+and seven minutes later to 200 MiB if it still evicts entries.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from math import ceil
-from statistics import median
-
 from agentscaler.api.conditions import Reason
-from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.constraints.modes import map_values
-from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
+from agentscaler.core.constraints.ranges import map_values
 from agentscaler.core.estimators.memory.fit import free_bytes
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import Health, SignalName
-from agentscaler.core.model.policy import Mode, Range
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import CachePolicy, Mode, Range
 from agentscaler.core.model.settings import Cache, SettingName, whole_size
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
 
 SETTLED_SECONDS = 420.0
-"""Time that the cache waits to grow after it changed or workers were added. A cache takes about two minutes to fill,
-and its rates cover five."""
-GROWTH, MIN_CHANGE = 2.0, 0.1
-"""Factor by which the size grows in one step, and the smallest relative growth that is worth delivering to the pods.
-Half of that change is enough to shrink the cache."""
+"""The time, in seconds, that the cache waits to grow after it changed or workers were added.
+
+A cache takes about two minutes to fill, and its rates cover five.
+"""
+GROWTH = 2.0
+"""The factor by which the size grows in one step. Sizes span orders of magnitude, and each step takes minutes."""
+MIN_CHANGE = 0.1
+"""The smallest growth, as a share of the size, that is worth delivering to the pods.
+
+Half of that change is enough to shrink the cache, because a cache that is too large endangers the pod.
+"""
 SHRINK_MARGIN = 1.5
-"""A cache shrinks further than the best estimate requires by at most this factor, to allow for uncertainty."""
-SPARE_WORKERS = 2.0
-"""Beside a cache, workers keep this multiple of their usual need, or their recent peak need if that is higher."""
-EVICTING_SHARE, EXPIRING_SHARE = 0.1, 0.5
-"""Evictions per miss at which the cache grows, and expired entries per miss at which the TTL grows. An occasional
-eviction or expiry changes nothing."""
+"""The largest factor by which a cache shrinks below what the best estimate of the free memory allows.
+
+The margin allows for an error in that estimate. Its bound keeps a very uncertain estimate from emptying the cache.
+"""
+EVICTING_SHARE = 0.1
+"""The evictions per miss from which the cache grows. An occasional eviction changes nothing."""
+EXPIRING_SHARE = 0.5
+"""The expired entries per miss above which the TTL grows. An occasional expiry changes nothing."""
 FULL_SHARE = 0.85
-"""Share of its size at which a gate's cache counts as full. A full cache has used up its last growth step and competes
-with no worker for memory, so it grows without waiting for `SETTLED_SECONDS`."""
+"""The share of its size from which a gate's cache counts as full.
 
-
-def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Limit]:
-    """Yield a limit for the workers that the load does not need, if they would take the memory of a cache in use.
-
-    The cache cannot just borrow that memory, because a burst fills all workers before the cache can shrink. The need is
-    that of the fewest replicas, so the cache keeps no pod.
-    """
-    policy, work, workers = ctx.policy, ctx.work, ctx.current.workers
-    size, wanted, bounds = proposal.settings.cache.max_bytes, proposal.settings.workers, policy.cache.max_bytes
-    is_tuned = policy.cache.mode is policy.workers.mode is Mode.AUTO and not ctx.target.restart_delivery
-    used = _used_bytes(ctx, size or 0)
-    if policy.cache.in_sidecar or not (is_tuned and used and work and workers and wanted and size and bounds):
-        return
-    needs, pods = [work.ahead, work.load, *(each.value for each in ctx.state.peaks)], max(policy.replicas.min, 1)
-    peak = max(max(needs) / pods, ctx.amount(SignalName.IN_FLIGHT_MAX))
-    stated = max(policy.workers.initial or DEFAULT_WORKERS, policy.workers.min)
-    needed = ceil(min(wanted, max(peak, SPARE_WORKERS * median(needs) / pods, stated)))
-    room = min(free_bytes(ctx, needed, conservative=True) or 0, bounds.max)
-    least = workers if peak <= workers else needed
-    if size != ctx.live.cache.max_bytes:  # the user has asked for this size
-        least, used = needed, size
-    elif (larger := _larger_size(ctx, size, room)) and not policy.paused_scale_out:
-        least, used = needed, larger
-    for most in range(wanted, least - 1, -1):
-        left = free_bytes(ctx, most, conservative=True)
-        if left is None or bounds.clamped(left) >= used or most == least:
-            is_small_gain = least <= workers < most < min(wanted, (1.0 + MIN_CHANGE) * workers)
-            yield Limit(Cause.IDLE_WORKERS, max=workers if is_small_gain else most, knob=SettingName.WORKERS)
-            return
-
-
-def _used_bytes(ctx: DecisionContext, size: int) -> float:
-    """Return how much of its size the cache may soon fill. Expired entries may return, and unknown is not empty."""
-    held = ctx.value(SignalName.CACHE_BYTES)
-    if held is None:
-        return 0 if ctx.observation.signal(SignalName.CACHE_BYTES).health is Health.EMPTY else size
-    return size if ctx.amount(SignalName.CACHE_EXPIRED_RATE) else min(size, GROWTH * held)
+A full cache has used up its last growth step, and a gate's cache competes with no worker for memory. It therefore grows
+without waiting for `SETTLED_SECONDS`.
+"""
 
 
 def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -84,57 +56,82 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     policy = ctx.policy.cache
     if policy.mode is Mode.OFF or ctx.is_paused or not ctx.has_setting(SettingName.CACHE):
         return proposal
-    current = map_values(proposal.settings.cache, policy, _start)
-    if policy.in_sidecar and policy.ttl_seconds and proposal.settings.cache.ttl_seconds is None:
-        # A gate reports expiry, so a shorter TTL would only lose the first entries.
-        current = replace(current, ttl_seconds=policy.ttl_seconds.start(policy.ttl_seconds.max))
-    proposal = proposal.set("first", SettingName.CACHE, current, Reason.INITIAL, "initial values")
-    size, available = current.max_bytes, _available_bytes(ctx, proposal, conservative=False)
-    safe = _available_bytes(ctx, proposal, conservative=True) or 0
-    if size is not None and available is not None and available < (1.0 - MIN_CHANGE / 2) * size:
-        smaller = replace(current, max_bytes=max(safe, whole_size(int(available / SHRINK_MARGIN))))
-        return _propose(proposal, smaller, Reason.MEMORY_LIMITED, "the cache shrinks to free memory for workers")
+    cache = _with_initial_values(proposal.settings.cache, policy)
+    proposal = proposal.set("first", SettingName.CACHE, cache, Reason.INITIAL, "initial values")
+
+    size = cache.max_bytes
+    estimated_bytes = _available_bytes(ctx, proposal, conservative=False)
+    safe_bytes = _available_bytes(ctx, proposal, conservative=True) or 0
+    if size is not None and estimated_bytes is not None and estimated_bytes < (1.0 - MIN_CHANGE / 2) * size:
+        smaller_size = max(safe_bytes, whole_size(int(estimated_bytes / SHRINK_MARGIN)))
+        why = "the cache shrinks to free memory for workers"
+        return _propose(proposal, replace(cache, max_bytes=smaller_size), Reason.MEMORY_LIMITED, why)
     if proposal.is_edited(SettingName.CACHE):
         return proposal
-    expires = ctx.amount(SignalName.CACHE_EXPIRED_RATE) > EXPIRING_SHARE * ctx.amount(SignalName.CACHE_MISS_RATE)
-    if policy.ttl_seconds and expires and _is_settled(ctx) and not ctx.policy.paused_scale_out:
-        current = replace(current, ttl_seconds=policy.ttl_seconds.max)
-        proposal = _propose(proposal, current, Reason.CACHE_EXPIRING, "the TTL grows because many entries expire")
-    if size and (larger := _larger_size(ctx, size, safe)):
+
+    if policy.ttl_seconds and _needs_longer_ttl(ctx):
+        cache = replace(cache, ttl_seconds=policy.ttl_seconds.max)
+        proposal = _propose(proposal, cache, Reason.CACHE_EXPIRING, "the TTL grows because many entries expire")
+    larger_size = next_larger_size(ctx, size, safe_bytes) if size else None
+    if larger_size:
         why = "the cache grows because it is evicting entries"
-        return _propose(proposal, replace(current, max_bytes=larger), Reason.CACHE_EVICTING, why)
+        return _propose(proposal, replace(cache, max_bytes=larger_size), Reason.CACHE_EVICTING, why)
     return proposal
 
 
-def _is_settled(ctx: DecisionContext) -> bool:
-    return ctx.now - ctx.state.tuned_at >= SETTLED_SECONDS
-
-
-def _larger_size(ctx: DecisionContext, size: int, room: int) -> int | None:
-    """Return the next size of a cache that evicts entries and may grow to `room` bytes, else None."""
-    misses = ctx.amount(SignalName.CACHE_MISS_RATE)
-    evicts = misses and ctx.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * misses
-    is_full = ctx.policy.cache.in_sidecar and ctx.amount(SignalName.CACHE_BYTES) >= FULL_SHARE * size
-    if evicts and (is_full or _is_settled(ctx)) and room > (1.0 + MIN_CHANGE) * size:
-        return min(room, whole_size(int(GROWTH * size)))
+def next_larger_size(ctx: DecisionContext, size: int, available_bytes: int) -> int | None:
+    """Return the next size of a cache that should grow and may use `available_bytes`, or None if it should not grow."""
+    miss_rate = ctx.amount(SignalName.CACHE_MISS_RATE)
+    is_evicting = miss_rate and ctx.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * miss_rate
+    is_full_gate_cache = ctx.policy.cache.in_sidecar and ctx.amount(SignalName.CACHE_BYTES) >= FULL_SHARE * size
+    may_grow_now = is_full_gate_cache or _is_settled(ctx)
+    is_worth_a_change = available_bytes > (1.0 + MIN_CHANGE) * size
+    if is_evicting and may_grow_now and is_worth_a_change:
+        return min(available_bytes, whole_size(int(GROWTH * size)))
     return None
 
 
-def _start(bounds: Range, value: int | None) -> int:
+def _needs_longer_ttl(ctx: DecisionContext) -> bool:
+    """Return whether many entries expire, and the TTL may grow now."""
+    is_expiring = ctx.amount(SignalName.CACHE_EXPIRED_RATE) > EXPIRING_SHARE * ctx.amount(SignalName.CACHE_MISS_RATE)
+    return is_expiring and _is_settled(ctx) and not ctx.policy.paused_scale_out
+
+
+def _is_settled(ctx: DecisionContext) -> bool:
+    """Return whether the metrics show the effect of the last change to the cache or the workers."""
+    return ctx.now - ctx.state.tuned_at >= SETTLED_SECONDS
+
+
+def _with_initial_values(cache: Cache, policy: CachePolicy) -> Cache:
+    """Return the cache with a first value for its size and its TTL, if they have none yet."""
+    filled = map_values(cache, policy, _value_or_initial)
+    if policy.in_sidecar and policy.ttl_seconds and cache.ttl_seconds is None:
+        # A gate reports expiry, so its TTL would reach the maximum anyway. A shorter one would only lose entries.
+        return replace(filled, ttl_seconds=policy.ttl_seconds.start(policy.ttl_seconds.max))
+    return filled
+
+
+def _value_or_initial(bounds: Range, value: int | None) -> int:
     """Return the value, else `initial`, else the geometric mean of the bounds, which span orders of magnitude."""
-    return bounds.start(whole_size(int((max(bounds.min, 1) * bounds.max) ** 0.5))) if value is None else value
+    if value is not None:
+        return value
+    geometric_mean = (max(bounds.min, 1) * bounds.max) ** 0.5
+    return bounds.start(whole_size(int(geometric_mean)))
 
 
 def _available_bytes(ctx: DecisionContext, proposal: Proposal, *, conservative: bool) -> int | None:
-    """Return the memory that workers leave for the cache, within the user's bounds, or None if it is unknown.
-
-    Without a memory limit, only the bounds apply. The bounds of a gate's cache already fit into the gate's memory.
-    """
-    bounds, workers = ctx.policy.cache.max_bytes, proposal.settings.workers
-    if bounds is None or ctx.memory_budget_bytes is None or ctx.policy.cache.in_sidecar:
-        return bounds.max if bounds else None
-    left = None if workers is None else free_bytes(ctx, workers, conservative=conservative)
-    return None if left is None else bounds.clamped(whole_size(left))
+    """Return the memory that the workers leave for the cache, within the user's bounds, or None if it is unknown."""
+    bounds = ctx.policy.cache.max_bytes
+    if bounds is None:
+        return None
+    # Without a memory limit, only the bounds apply. The bounds of a gate's cache already fit into the gate's memory.
+    if ctx.memory_budget_bytes is None or ctx.policy.cache.in_sidecar:
+        return bounds.max
+    workers = proposal.settings.workers
+    if workers is None:
+        return None
+    unused_bytes = free_bytes(ctx, workers, conservative=conservative)
+    return None if unused_bytes is None else bounds.clamped(whole_size(unused_bytes))
 
 
 def _propose(proposal: Proposal, cache: Cache, reason: Reason, why: str) -> Proposal:

@@ -1,22 +1,60 @@
-"""Edits of `spec.tuning` for the cache and the breaker. They apply at once, and tuning continues from the result."""
+"""The user's edits of `spec.tuning` for the cache and the breaker.
+
+An edit applies at once, and tuning continues from the result. The controller state remembers the initial values of the
+last decision, so that a changed `initial` applies only once.
+
+Example: the cache has grown to 256 MiB. If the user changes `initial` to 64 MiB, the cache gets 64 MiB and may grow
+again. If the user lowers `max` to 128 MiB instead, it gets 128 MiB.
+"""
 
 from __future__ import annotations
 
+from typing import NamedTuple
+
 from agentscaler.api.conditions import Reason
-from agentscaler.core.constraints.modes import map_values
+from agentscaler.core.constraints.ranges import map_values
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.policy import Mode, Policy, Range
 from agentscaler.core.model.settings import Breaker, Cache, SettingName
 from agentscaler.core.model.state import InitialValues
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.breaker import initial_breaker
 from agentscaler.core.sizing.proposal import Proposal
 
+
+class _Field(NamedTuple):
+    """One value that the user can edit. `Policy`, `Settings` and `InitialValues` all have it at `group.name`."""
+
+    setting: SettingName
+    group: str
+    name: str
+    spec_path: str
+    """Its path below `spec.tuning`, for messages."""
+
+
+class _Edit(NamedTuple):
+    """The new value of a field, and what the user has changed."""
+
+    value: int
+    reason: Reason
+    description: str
+
+
 _FIELDS = (
-    (SettingName.CACHE, "cache", "max_bytes", ""),
-    (SettingName.CACHE, "cache", "ttl_seconds", ".ttlSeconds"),
-    (SettingName.CIRCUIT_BREAKER, "breaker", "failure_rate_threshold_percent", ".failureRateThresholdPercent"),
-    (SettingName.CIRCUIT_BREAKER, "breaker", "wait_duration_in_open_state_seconds", ".waitDurationInOpenStateSeconds"),
+    _Field(SettingName.CACHE, "cache", "max_bytes", "cache"),
+    _Field(SettingName.CACHE, "cache", "ttl_seconds", "cache.ttlSeconds"),
+    _Field(
+        SettingName.CIRCUIT_BREAKER,
+        "breaker",
+        "failure_rate_threshold_percent",
+        "circuitBreaker.failureRateThresholdPercent",
+    ),
+    _Field(
+        SettingName.CIRCUIT_BREAKER,
+        "breaker",
+        "wait_duration_in_open_state_seconds",
+        "circuitBreaker.waitDurationInOpenStateSeconds",
+    ),
 )
 
 
@@ -30,22 +68,39 @@ def initial_values(ctx: DecisionContext) -> InitialValues | None:
 
 def apply_edits(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     """Apply each changed initial value, and each bound that excludes the current value."""
-    after = initial_values(ctx) or InitialValues(Cache(), Breaker())
-    before = ctx.state.initial or after
-    for setting, part, name, path in _FIELDS:
-        policy, values = getattr(ctx.policy, part), getattr(proposal.settings, part)
-        bounds, value = getattr(policy, name), getattr(values, name)
-        if policy.mode is Mode.OFF or bounds is None or value is None:
+    new_initial = initial_values(ctx) or InitialValues(Cache(), Breaker())
+    old_initial = ctx.state.initial or new_initial
+    for field in _FIELDS:
+        bounds = _bounds_unless_off(ctx.policy, field)
+        group = getattr(proposal.settings, field.group)
+        value = getattr(group, field.name)
+        if bounds is None or value is None:
             continue
-        old, new = (getattr(getattr(each, part), name) for each in (before, after))
-        if new not in (None, old):
-            reason, what = Reason.MANUAL, "has a new initial value"
-        elif value > bounds.max:
-            new, reason, what = bounds.max, Reason.BOUNDED_MAX, "has a lower maximum"
-        elif value < bounds.min:
-            new, reason, what = bounds.min, Reason.BOUNDED_MIN, "has a higher minimum"
-        else:
-            continue
-        why = f"spec.tuning.{setting}{path} {what}"
-        proposal = proposal.set("edit", setting, replace(values, **{name: new}), reason, why)
+        edit = _find_edit(value, bounds, _initial_value(old_initial, field), _initial_value(new_initial, field))
+        if edit is not None:
+            edited_group = replace(group, **{field.name: edit.value})
+            why = f"spec.tuning.{field.spec_path} {edit.description}"
+            proposal = proposal.set("edit", field.setting, edited_group, edit.reason, why)
     return proposal
+
+
+def _find_edit(value: int, bounds: Range, old_initial: int | None, new_initial: int | None) -> _Edit | None:
+    """Return the edit that changes a field with this current value, or None if there is none."""
+    if new_initial is not None and new_initial != old_initial:
+        return _Edit(new_initial, Reason.MANUAL, "has a new initial value")
+    if value > bounds.max:
+        return _Edit(bounds.max, Reason.BOUNDED_MAX, "has a lower maximum")
+    if value < bounds.min:
+        return _Edit(bounds.min, Reason.BOUNDED_MIN, "has a higher minimum")
+    return None
+
+
+def _bounds_unless_off(policy: Policy, field: _Field) -> Range | None:
+    group = getattr(policy, field.group)
+    bounds: Range | None = getattr(group, field.name)
+    return None if group.mode is Mode.OFF else bounds
+
+
+def _initial_value(values: InitialValues, field: _Field) -> int | None:
+    value: int | None = getattr(getattr(values, field.group), field.name)
+    return value

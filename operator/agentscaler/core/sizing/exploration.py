@@ -1,8 +1,15 @@
-"""Sizing below any ceiling: the service keeps the pods for the trusted runs, and one pod's worth of it tries more.
+"""How does a service find out that its pods can serve more runs, without risking all of its runs?
 
-With a shared queue, one pod, the scout, takes new runs first, up to the next step. Without one, the load balancer fills
-all pods alike, so the service runs with one pod fewer instead. If its calls are seen, a mistake shows soon, so all
-its pods may be somewhat fuller.
+The *trusted runs* are the concurrency that a pod is known or assumed to serve at full speed. Evidence for a higher
+concurrency needs a pod that runs at it:
+
+- With a shared queue, the service keeps the pods for the trusted runs. One pod, the *scout*, takes new runs first,
+  until it has the concurrency to be tried.
+- Without one, the load balancer fills all pods alike, so the service runs with one pod fewer instead. If the pods'
+  provider calls are visible, a mistake shows soon, so it may omit more than one.
+
+Example: pods are trusted with 8 runs, and the load is 40 runs. A scout tries 1.5 * 8 + 2 = 14 runs. Without a scout,
+the service has 4 pods instead of 5, so that each holds 10 runs.
 """
 
 from __future__ import annotations
@@ -24,82 +31,162 @@ from agentscaler.core.estimators.concurrency.proof import is_doubtful
 from agentscaler.core.estimators.memory.fit import fit_with_outlier
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import Capacity, Work
 from agentscaler.core.sizing.proposal import replicas_for
 
-LONG_STEP, LONG_HORIZON_SECONDS = 2.5, 160
-"""From this horizon on, the scout tries this multiple of a proven concurrency, because each step takes so long."""
-SEPARATE_STEP = 1.3
-"""Without a shared queue, the missing pod may make the others fuller by this factor."""
-GROWTH, MIN_ADDED = 2, 4
-"""Pods that only a lack of proof requires grow by this factor or this number, and then have to become ready."""
+LONG_HORIZON_SECONDS = 160
+"""The cohort horizon, in seconds, from which runs count as long. The evidence for one step then takes many minutes."""
+LONG_STEP = 2.5
+"""The multiple of a proven concurrency that the scout tries if runs are long.
+
+Larger steps remove the extra pods sooner, but slow the scout's runs more if it passes a ceiling.
+"""
+STEP_WITHOUT_SCOUT = 1.3
+"""The most that the pods may hold without a scout, as a multiple of the trusted runs.
+
+It is less than the scout's step, because a mistake slows the runs of all pods.
+"""
+MAX_GROWTH_FACTOR = 2
+"""The factor by which the ready pods may grow in one step if only a lack of proof requires more.
+
+Proof may arrive while they start. As in the HPA's default policy, a step doubles the pods or adds four.
+"""
+MIN_ADDED_PODS = 4
+"""The pods that such a step may always add, so that a small service does not need many steps."""
 
 
 def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     """Return the concurrency that the scout should try, or None if there is nothing to gain."""
-    capacity, replicas = ctx.state.capacity, ctx.policy.replicas
-    if not capacity.counted or is_paused(capacity, ctx.now) or 1 < replicas.min >= ctx.current.replicas:
+    capacity = ctx.state.capacity
+    if not capacity.counted or is_paused(capacity, ctx.now):
         return None
+    minimum_replicas = ctx.policy.replicas.min
+    if minimum_replicas > 1 and ctx.current.replicas <= minimum_replicas:  # A higher concurrency would save no pod.
+        return None
+
     trusted = trusted_runs(ctx)
-    # Slow probes can have other causes than runs, so they stop the scout only if run times agree.
-    is_doubted = is_doubtful(capacity.proof, capacity.proven_concurrency)
-    tested = {Source.CURVE} if is_doubted else {Source.CURVE, Source.PROBES}
-    tested |= set() if capacity.knee.is_certain else {Source.CALLS}
-    direct = (each.runs for each in ceilings(capacity) if each.source not in tested)
-    step = ceil(STEP * trusted) if capacity.ceiling else _next_step(trusted)
-    is_proven = capacity.proven_concurrency >= trusted and not capacity.ceiling and not is_doubted
-    if is_proven and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
-        step = ceil(LONG_STEP * trusted)
-    fits = fit_with_outlier(ctx)  # the scout needs the reserve for a large run like any other pod
-    runs = min(step, workers or 0, ctx.policy.workers.usual_max, step if fits is None else fits, *direct)
+    were_runs_slower = is_doubtful(capacity.proof, capacity.proven_concurrency)
+    runs = min(
+        _concurrency_to_try(ctx, trusted, were_runs_slower=were_runs_slower),
+        workers or 0,
+        ctx.policy.workers.usual_max,
+        *_firm_ceilings(capacity, were_runs_slower=were_runs_slower),
+    )
+    runs_beside_large_run = fit_with_outlier(ctx)
+    if runs_beside_large_run is not None:  # The scout needs memory for a large run, like any other pod.
+        runs = min(runs, runs_beside_large_run)
     return runs if runs > trusted else None
 
 
-def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
-    """Return the replicas that keep the load of the last minute within the trusted runs, if no ceiling does that.
+def _concurrency_to_try(ctx: DecisionContext, trusted: int, *, were_runs_slower: bool) -> int:
+    """Return the scout's next step: a small one above a known ceiling, and a large one if evidence is slow to get."""
+    capacity = ctx.state.capacity
+    if capacity.ceiling:
+        return ceil(STEP * trusted)
+    is_proven = capacity.proven_concurrency >= trusted and not were_runs_slower
+    if is_proven and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
+        return ceil(LONG_STEP * trusted)
+    return _next_step(trusted)
 
-    This need has no longer memory, so the pods that a burst added for lack of proof leave with it. `turnover` is
-    the share of runs that end before a new pod is ready.
+
+def _firm_ceilings(capacity: Capacity, *, were_runs_slower: bool) -> list[int]:
+    """Return the ceilings that the scout must not exceed. It tests the others by exceeding them."""
+    sources_to_test = {Source.CURVE}
+    if not were_runs_slower:  # Slow probes can have other causes, so they stop the scout only if run times agree.
+        sources_to_test.add(Source.PROBES)
+    if not capacity.knee.is_certain:
+        sources_to_test.add(Source.CALLS)
+    return [found.runs for found in ceilings(capacity) if found.source not in sources_to_test]
+
+
+def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
+    """Return the replicas that keep the load of the last minute within the trusted runs.
+
+    The result is 1 if `runs_per_pod` already does that: without cohort counters, and at a known ceiling. This need has
+    no stabilization window, so the pods that a burst added for lack of proof leave when the burst ends.
+
+    Args:
+        ctx: The context.
+        turnover: The share of runs that end before a new pod is ready.
     """
     if not ctx.state.capacity.counted or ceiling(ctx):
         return 1
-    trusted, current, ready = trusted_runs(ctx), ctx.current.replicas, ctx.serving_pods
-    load = max(min(each.lasting, each.load) if each.jumped else each.lasting for each in ctx.state.work)
-    need = replicas_for(load, trusted)
-    if not _has_scout(ctx):
-        fewest = 1 if ctx.state.capacity.knee.runs else need - 1
-        need = max(fewest, replicas_for(load, SEPARATE_STEP * trusted)) if _may_try(ctx) else need
-    else:  # as for the workers, scale-in leaves twice the headroom of scale-out, so that noise moves no pods
-        spare = min(turnover * sqrt(load), load / 4)
-        need = max(replicas_for(load + spare, trusted), min(replicas_for(load + 2 * spare, trusted), current))
-    forecast = replicas_for(ctx.state.work[-1].lasting, _next_step(trusted))
-    return min(max(need, forecast), max(GROWTH * ready, ready + MIN_ADDED, current))
+    trusted = trusted_runs(ctx)
+    load = max(_observed_load(work) for work in ctx.state.work)
+    if _has_scout(ctx):
+        for_load = _replicas_with_scout(ctx, load, trusted, turnover)
+    else:
+        for_load = _replicas_without_scout(ctx, load, trusted)
+    # A load that is only expected, after a jump in arrivals, may fill the pods up to the next step.
+    for_forecast = replicas_for(ctx.state.work[-1].lasting, _next_step(trusted))
+
+    ready_pods = ctx.serving_pods
+    largest_step = max(MAX_GROWTH_FACTOR * ready_pods, ready_pods + MIN_ADDED_PODS, ctx.current.replicas)
+    return min(max(for_load, for_forecast), largest_step)
+
+
+def _observed_load(work: Work) -> float:
+    """Return the sustained load, without the runs that a jump in arrivals has not brought yet."""
+    return min(work.lasting, work.load) if work.jumped else work.lasting
+
+
+def _replicas_with_scout(ctx: DecisionContext, load: float, trusted: int, turnover: float) -> int:
+    """Return the replicas for the trusted runs, with headroom.
+
+    As in `headroom`, a scale-in leaves twice the spare slots of a scale-out, so that random variation moves no pods.
+    """
+    spare_slots = min(turnover * sqrt(load), load / 4)
+    scale_out_target = replicas_for(load + spare_slots, trusted)
+    scale_in_target = replicas_for(load + 2 * spare_slots, trusted)
+    return max(scale_out_target, min(scale_in_target, ctx.current.replicas))
+
+
+def _replicas_without_scout(ctx: DecisionContext, load: float, trusted: int) -> int:
+    """Return the replicas for the trusted runs, or slightly fewer so that all pods try a higher concurrency."""
+    for_trusted_runs = replicas_for(load, trusted)
+    if not _may_all_pods_explore(ctx):
+        return for_trusted_runs
+    for_next_step = replicas_for(load, STEP_WITHOUT_SCOUT * trusted)
+    are_calls_visible = ctx.state.capacity.knee.runs != 0
+    if are_calls_visible:
+        return for_next_step
+    return max(for_trusted_runs - 1, for_next_step)
 
 
 def retests_ceiling(ctx: DecisionContext) -> bool:
     """Return whether pods should exceed a ceiling that no evidence has confirmed since the last release."""
     capacity = ctx.state.capacity
-    is_inherited = capacity.mixed_until > 0 and capacity.pause is None and not capacity.knee.is_certain
-    return is_inherited and bool(capacity.ceiling or capacity.knee.ceiling)
+    has_ceiling = bool(capacity.ceiling or capacity.knee.ceiling)
+    is_from_earlier_version = capacity.mixed_until > 0
+    is_confirmed = capacity.pause is not None or capacity.knee.is_certain
+    return has_ceiling and is_from_earlier_version and not is_confirmed
 
 
 def _has_scout(ctx: DecisionContext) -> bool:
     """Return whether gates send runs to a scout. They send none in a service that may keep state in memory."""
-    # Gates have a scout since the version in which they began to count probes.
-    if ctx.value(SignalName.PEER_LINKS) is None or ctx.value(SignalName.PROBE_RATE) is None:
+    shares_queue = ctx.value(SignalName.PEER_LINKS) is not None
+    # Gates have had a scout since the version in which they began to count probes.
+    supports_scout = ctx.value(SignalName.PROBE_RATE) is not None
+    if not shares_queue or not supports_scout:
         return False
     return ctx.serving_pods <= 1 or ctx.value(SignalName.SHARED_RUN_RATE) != 0
 
 
-def _may_try(ctx: DecisionContext) -> bool:
-    """Return whether most of the trusted runs are proven, and nothing speaks against more."""
+def _may_all_pods_explore(ctx: DecisionContext) -> bool:
+    """Return whether at least half of the trusted runs are proven, and nothing speaks against more."""
     capacity = ctx.state.capacity
-    runs, source = known(capacity, ctx.policy.workers, ctx.applied_workers)
+    trusted, source = known(capacity, ctx.policy.workers, ctx.applied_workers)
     if capacity.knee.runs:
-        shown, is_doubted = float(capacity.knee.runs), capacity.knee.is_suspected
+        proven_runs = float(capacity.knee.runs)
+        is_ceiling_suspected = capacity.knee.is_suspected
     else:
-        shown, is_doubted = capacity.proven_concurrency, is_doubtful(capacity.proof, capacity.proven_concurrency)
-    return shown >= runs / 2 and not (is_doubted or source is Source.CURVE or is_paused(capacity, ctx.now))
+        proven_runs = capacity.proven_concurrency
+        is_ceiling_suspected = is_doubtful(capacity.proof, capacity.proven_concurrency)
+    if is_ceiling_suspected or source is Source.CURVE or is_paused(capacity, ctx.now):
+        return False
+    return proven_runs >= trusted / 2
 
 
 def _next_step(runs: int) -> int:
+    """Return the usual concurrency to try after this one."""
     return ceil(STEP * runs) + min(EXTRA_RUNS, runs // 4)

@@ -1,10 +1,16 @@
-"""A decision in progress: the value that the load needs for each setting, and what the limits make of it."""
+"""A decision in progress: the value that the load needs for each setting, and what the limits make of it.
+
+Example: the load needs 3 replicas, stabilization keeps 8, and the user's maximum is 6. `apply_limits` moves the value
+from 3 to 8 and then to 6, because the later limit wins. It records the maximum as the binding limit, and stabilization
+as the limit that would bind without it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from math import ceil
+from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
@@ -13,6 +19,9 @@ from agentscaler.core.model.decision import BindingLimit, Step
 from agentscaler.core.model.settings import Breaker, Cache, SettingName, Settings, describe, size_of, with_value
 from agentscaler.core.model.values import replace
 
+ROUNDING_ERROR = 1e-9
+"""The floating-point error, in replicas, that is ignored. Otherwise 3.0000000000000004 would round up to 4 replicas."""
+
 
 @dataclass(frozen=True)
 class Proposal:
@@ -20,17 +29,23 @@ class Proposal:
 
     settings: Settings
     steps: tuple[Step, ...] = ()
+    """Every change to `settings`, oldest first. The summary and `explain` are built from them."""
     needed: int | None = None
     """The replicas that the load needs before any limit applies; None if that is unknown."""
     limits: tuple[Limit, ...] = ()
     """Low-priority limits from the sizing functions. The limits of the guards override them."""
-    kept: tuple[BindingLimit, ...] = ()
-    limiting: tuple[Limit, ...] = ()
-    """The limits that have changed a setting."""
+    binding_limits: tuple[BindingLimit, ...] = ()
+    """For each setting, the limit that determined its value, followed by those that would do so without it."""
+    applied_limits: tuple[Limit, ...] = ()
+    """The limits that have changed a setting, even if a later limit changed it again."""
     leaving_pod: str | None = None
+    """The leaking pod that this scale-in is to remove, instead of the idlest one."""
 
     def is_edited(self, setting: SettingName) -> bool:
-        """Return whether this decision applies an edit of a setting. Tuning would hide its value and its reason."""
+        """Return whether this decision applies the user's edit of a setting.
+
+        Such a setting is not tuned in the same decision, because that would hide the edit's value and its reason.
+        """
         return any(step.rule == "edit" and step.knob is setting for step in self.steps)
 
     def set(
@@ -44,39 +59,67 @@ class Proposal:
         return replace(self, settings=settings, steps=(*self.steps, step))
 
 
-def replicas_for(runs: float, each: float, minimum: int = 1) -> int:
-    """Return the replicas that hold some runs at `each` runs per pod."""
-    return max(ceil(min(runs / each, REPLICA_COUNT_BOUND) - 1e-9), minimum)
+class _Clamp(NamedTuple):
+    """A limit that changed a value, and the value after it."""
+
+    limit: Limit
+    value: int
+
+
+def replicas_for(runs: float, runs_per_pod: float, minimum: int = 1) -> int:
+    """Return the replicas that hold this many runs, rounded up."""
+    exact_replicas = min(runs / runs_per_pod, REPLICA_COUNT_BOUND)
+    return max(ceil(exact_replicas - ROUNDING_ERROR), minimum)
 
 
 def apply_limits(proposal: Proposal, setting: SettingName, limits: tuple[Limit, ...]) -> Proposal:
-    """Return the proposal with one setting clamped to its limits. If two limits conflict, the later one wins."""
-    wanted = size_of(proposal.settings, setting)
-    if wanted is None:
+    """Return the proposal with one setting clamped to its own limits, and then to `limits`. A later limit wins."""
+    proposed_value = size_of(proposal.settings, setting)
+    if proposed_value is None:
         return proposal
-    found = [limit for limit in (*proposal.limits, *limits) if limit.knob is setting]
-    acts = list(_clamp_steps(wanted, found))
-    if not acts:
+    setting_limits = [limit for limit in (*proposal.limits, *limits) if limit.knob is setting]
+    clamps = list(_clamps(proposed_value, setting_limits))
+    if not clamps:
         return proposal
-    for limit, value in acts:
+    for limit, value in clamps:
         proposal = proposal.set(limit.cause.label, setting, value, limit.cause.reason, limit.why)
-    kept, limiting = [], [limit for limit, _ in acts]
-    # Record the binding limit, then the limit that would bind without it, and so on.
-    while acts and acts[-1][1] != wanted:
-        mover, value = acts[-1]
-        # Of limits with the same value, name the strongest, so that the user does not wait for a stabilization window
-        # to end while a pause applies.
-        last = next(x for x in reversed(found) if x is mover or value == (x.min if value > wanted else x.max))
-        kept.append(BindingLimit(setting, last.cause.label, value, last.cause.reason, last.why))
-        found = [limit for limit in found if limit.cause is not last.cause]
-        acts = list(_clamp_steps(wanted, found))
-    return replace(proposal, kept=(*proposal.kept, *kept), limiting=(*proposal.limiting, *limiting))
+    return replace(
+        proposal,
+        binding_limits=(*proposal.binding_limits, *_binding_limits(proposed_value, setting_limits, clamps)),
+        applied_limits=(*proposal.applied_limits, *(clamp.limit for clamp in clamps)),
+    )
 
 
-def _clamp_steps(value: int, limits: list[Limit]) -> Iterator[tuple[Limit, int]]:
-    """Yield each limit that changes the value, with the new value."""
+def _clamps(value: int, limits: list[Limit]) -> Iterator[_Clamp]:
+    """Apply the limits in order, and yield each one that changes the value."""
     for limit in limits:
         if limit.min is not None and value < limit.min:
-            yield limit, (value := limit.min)
+            value = limit.min
+            yield _Clamp(limit, value)
         if limit.max is not None and value > limit.max:
-            yield limit, (value := limit.max)
+            value = limit.max
+            yield _Clamp(limit, value)
+
+
+def _binding_limits(proposed_value: int, limits: list[Limit], clamps: list[_Clamp]) -> Iterator[BindingLimit]:
+    """Yield the binding limit, then the limit that would bind without it, and so on until none is left."""
+    while clamps and clamps[-1].value != proposed_value:
+        last_clamp = clamps[-1]
+        binding = _strongest_limit(proposed_value, limits, last_clamp)
+        yield BindingLimit(binding.knob, binding.cause.label, last_clamp.value, binding.cause.reason, binding.why)
+        limits = [limit for limit in limits if limit.cause is not binding.cause]
+        clamps = list(_clamps(proposed_value, limits))
+
+
+def _strongest_limit(proposed_value: int, limits: list[Limit], clamp: _Clamp) -> Limit:
+    """Return the limit of the highest priority that gives the same value as `clamp`.
+
+    If a stabilization window and a pause both keep 5 replicas, the user should read about the pause. Otherwise they
+    would wait in vain for the window to end.
+    """
+    was_raised = clamp.value > proposed_value
+    for limit in reversed(limits):
+        bound = limit.min if was_raised else limit.max
+        if limit is clamp.limit or bound == clamp.value:
+            return limit
+    return clamp.limit

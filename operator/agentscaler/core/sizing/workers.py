@@ -1,116 +1,128 @@
-"""The concurrency limit per pod: the most runs that safely fit. An idle worker costs nothing."""
+"""How many workers should a pod have? The workers are its concurrency limit.
+
+An idle worker costs nothing, so a pod gets as many as safely fit, whatever the load is.
+
+Invariant: this module never lowers the workers, and keeps them while the load or the memory per run is unknown. Only
+limits lower them, such as the guard for memory.
+
+Example: a pod has 20 workers. If 30 runs fit into its memory, it gets 30. If 21 fit, it keeps 20, because that gain is
+less than 8 %.
+"""
 
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.concurrency.capacity import (
-    DEFAULT_WORKERS,
-    ceiling,
-    most_workers,
-    trusted_runs,
-    worker_cap,
-)
+from agentscaler.core.estimators.concurrency.capacity import ceiling, most_workers, worker_cap
 from agentscaler.core.estimators.concurrency.proof import is_doubtful
-from agentscaler.core.estimators.memory.fit import fit, fit_with_outlier
+from agentscaler.core.estimators.memory.fit import fit
 from agentscaler.core.estimators.memory.leak import restorable_workers
 from agentscaler.core.estimators.slo.objectives import budget_burns
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName
-from agentscaler.core.model.values import last_result
+from agentscaler.core.model.state import Work
 from agentscaler.core.model.wording import counted
 from agentscaler.core.sizing.proposal import Proposal
 
-MIN_GAIN, MIN_GAIN_WITH_RESTART = 1.08, 1.25
-"""Workers are only raised if this multiple of the current workers fits, so that the setting settles. The second factor
-applies if the change needs a restart, so that pods are not rolled for a few more workers."""
+MIN_GAIN = 1.08
+"""Workers are raised only if this multiple of the current workers fits.
+
+The memory estimate is noisy. A lower factor would keep changing the setting, and a higher one leaves memory unused.
+"""
+MIN_GAIN_WITH_RESTART = 1.25
+"""The factor that replaces `MIN_GAIN` if a change restarts the pods. A few more workers are not worth a rollout."""
 
 
 def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Raise workers to the most runs that safely fit. Only limits lower them, and missing metrics hold them."""
-    policy, work = ctx.policy.workers, ctx.work
+    """Raise the workers to the most runs that safely fit into a pod."""
+    policy = ctx.policy.workers
     if policy.mode is Mode.OFF:
         return proposal
-    if proposal.settings.workers is None and not ctx.is_paused and (start := policy.initial or ctx.applied_workers):
-        proposal = proposal.set(
-            "first", SettingName.WORKERS, min(max(start, policy.min), policy.max), Reason.INITIAL, "initial values"
-        )
-    current, fits = proposal.settings.workers, fit(ctx, conservative=True)
-    if work is None or fits is None or current is None or ctx.target.worker_gate:  # which sees no run to learn from
+    proposal = _with_initial_workers(ctx, proposal)
+    if ctx.target.worker_gate:  # The gate of a queue worker sees no runs, so there is nothing to learn from.
         return proposal
-    fits = max(fits, restorable_workers(ctx))
-    fits = min(fits, worker_cap(ctx) or fits)
-    is_stuck = work.surge and ctx.current.replicas >= ctx.policy.replicas.max  # otherwise new pods are the answer
-    most = policy.max if is_stuck and _has_room(ctx) else most_workers(ctx)
-    why = _explain_growth(fits, policy.min, most)
-    fits = min(max(fits, policy.min), most)
-    if (planned := ceiling(ctx)) and planned < fits:
-        why = f"a pod may admit more than the {counted(planned, 'concurrent run')} that it is sized for"
+
+    work = ctx.work
+    current_workers = proposal.settings.workers
+    runs_in_memory = fit(ctx, conservative=True)
+    if work is None or current_workers is None or runs_in_memory is None:
+        return proposal
+
+    safe_runs = _safe_runs(ctx, runs_in_memory)
+    maximum = _maximum_workers(ctx, work)
+    new_workers = min(max(safe_runs, policy.min), maximum)
     min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
-    # Runs may have grown, which is not confirmed yet.
-    unsure = ctx.state.grown is not None and not ctx.state.grown.value
-    # After a scale-in, a pod's runs rise before its memory samples do, so runs look smaller than they are.
-    scaled_in = any(each.amount < 0 and ctx.now - each.at < RATE_SECONDS for each in ctx.state.changes)
-    if fits < min_gain * current:
+    if new_workers < min_gain * current_workers:
         return proposal
-    if policy.mode is Mode.AUTO:  # a recommendation is not applied, so it needs no care
-        # Runs may use their memory late, so the effect of the last change takes a while to show.
-        pause = 0.0 if work.surge else min(ctx.value(SignalName.SERVICE_TIME) or RATE_SECONDS, RATE_SECONDS)
-        may_grow = ctx.scraped_at > ctx.state.tuned_at + pause and not unsure and (work.surge or not scaled_in)
-        fits = fits if may_grow else current
-    return proposal.set("plan", SettingName.WORKERS, fits, Reason.ECONOMY, why)
+    # A recommendation is not applied, so it need not wait for a reliable estimate.
+    if policy.mode is Mode.AUTO and not _is_memory_estimate_current(ctx, work):
+        return proposal
+    why = _explain_growth(ctx, new_workers, safe_runs, maximum)
+    return proposal.set("plan", SettingName.WORKERS, new_workers, Reason.ECONOMY, why)
 
 
-def _has_room(ctx: DecisionContext) -> bool:
-    """Return whether nothing suggests that runs already wait inside the agent."""
-    capacity = ctx.state.capacity
-    return not is_doubtful(capacity.proof, capacity.proven_concurrency) and not budget_burns(ctx)
-
-
-def _explain_growth(fits: int, least: int, most: int) -> str:
-    """Name the value that workers are raised to. A bound from the spec is not presented as a measurement."""
-    if fits >= most:
-        return f"memory does not limit a pod below the maximum of {counted(most, 'worker')}"
-    if fits < least:
-        return f"the minimum is {counted(least, 'worker')}"
-    return f"a pod has room for {counted(fits, 'concurrent run')}"
-
-
-def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
-    """Return the runs that make progress in a full pod. Workers that have not reached the pods yet do not count."""
-    found = _reported_workers(ctx, workers)
-    return min(found, ceiling(ctx) or found)
-
-
-def lasting_workers(ctx: DecisionContext, workers: int | None) -> int:
-    """Return the effective workers without those for a burst. Pods that left for them would be needed again at once."""
-    found, policy = effective_workers(ctx, workers), ctx.policy.workers
-    return min(found, policy.usual_max) if policy.mode is Mode.AUTO else found
-
-
-def _reported_workers(ctx: DecisionContext, workers: int | None) -> int:
-    policy, reported = ctx.policy.workers, ctx.value(SignalName.WORKER_LIMIT)
-    fixed = policy.mode is Mode.OFF or (policy.mode is Mode.RECOMMEND and ctx.policy.replicas.mode is Mode.AUTO)
-    unstated = trusted_runs(ctx) if ctx.has_unknown_capacity else DEFAULT_WORKERS
-    found = (None if fixed else workers) or ctx.applied_workers or policy.initial or unstated
-    return max(min(found, int(reported or found)), 1)
-
-
-@last_result
-def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
-    """Return the runs per pod that sustained load is sized for: its workers, or fewer if that may be unsafe.
-
-    The memory reserve for a large run never goes below `workers.initial`. It is based on a single pod, and OOM kills
-    show whether that value is too high.
-    """
-    each, policy = lasting_workers(ctx, workers), ctx.policy.workers
-    each = each if ctx.state.capacity.counted else min(each, trusted_runs(ctx))
-    fits = fit_with_outlier(ctx) if policy.mode is Mode.AUTO else None
-    return each if fits is None else min(each, max(fits, policy.initial or DEFAULT_WORKERS, policy.min))
-
-
-def background_runs_per_pod(ctx: DecisionContext) -> int:
-    """Return the background runs that one pod is sized for. The tuned workers do not apply to them."""
+def _with_initial_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
+    """Give the setting its first value: `workers.initial`, or else the limit that the pods report."""
+    if proposal.settings.workers is not None or ctx.is_paused:
+        return proposal
     policy = ctx.policy.workers
-    return max(min(policy.initial or DEFAULT_WORKERS, policy.max), 1)
+    initial_workers = policy.initial or ctx.applied_workers
+    if not initial_workers:
+        return proposal
+    within_bounds = min(max(initial_workers, policy.min), policy.max)
+    return proposal.set("first", SettingName.WORKERS, within_bounds, Reason.INITIAL, "initial values")
+
+
+def _safe_runs(ctx: DecisionContext, runs_in_memory: int) -> int:
+    """Return the runs that both the memory and the concurrency ceiling allow a pod to admit."""
+    # After a leak, the conservative estimate stays too low for hours. Workers that the leak cost return regardless.
+    runs = max(runs_in_memory, restorable_workers(ctx))
+    return min(runs, worker_cap(ctx) or runs)
+
+
+def _maximum_workers(ctx: DecisionContext, work: Work) -> int:
+    """Return the most workers that a pod may get now.
+
+    New pods are the usual answer to a long queue. Only if no pod can be added do the workers use all of `workers.max`.
+    """
+    is_out_of_replicas = work.surge and ctx.current.replicas >= ctx.policy.replicas.max
+    if is_out_of_replicas and not _may_wait_inside_agent(ctx):
+        return ctx.policy.workers.max
+    return most_workers(ctx)
+
+
+def _may_wait_inside_agent(ctx: DecisionContext) -> bool:
+    """Return whether slow or failing runs suggest that the agent already has more runs than it can serve."""
+    capacity = ctx.state.capacity
+    return is_doubtful(capacity.proof, capacity.proven_concurrency) or budget_burns(ctx)
+
+
+def _is_memory_estimate_current(ctx: DecisionContext, work: Work) -> bool:
+    """Return whether the memory samples reflect the present runs well enough to add workers."""
+    grown = ctx.state.grown
+    is_growth_unconfirmed = grown is not None and not grown.value  # Runs may have become larger.
+    if is_growth_unconfirmed:
+        return False
+    if work.surge:  # Runs are waiting, so any scrape after the last change will do.
+        return ctx.scraped_at > ctx.state.tuned_at
+
+    # A run may allocate its memory late, so the effect of the last change takes about one run time to show.
+    settling_seconds = min(ctx.value(SignalName.SERVICE_TIME) or RATE_SECONDS, RATE_SECONDS)
+    shows_last_change = ctx.scraped_at > ctx.state.tuned_at + settling_seconds
+    # After a scale-in, a pod's runs rise before its memory samples do, so runs look smaller than they are.
+    has_just_scaled_in = any(change.amount < 0 and ctx.now - change.at < RATE_SECONDS for change in ctx.state.changes)
+    return shows_last_change and not has_just_scaled_in
+
+
+def _explain_growth(ctx: DecisionContext, new_workers: int, safe_runs: int, maximum: int) -> str:
+    """Say where the new value comes from. A bound from the spec is not presented as a measurement."""
+    concurrency_ceiling = ceiling(ctx)
+    if concurrency_ceiling and concurrency_ceiling < new_workers:
+        return f"a pod may admit more than the {counted(concurrency_ceiling, 'concurrent run')} that it is sized for"
+    if safe_runs >= maximum:
+        return f"memory does not limit a pod below the maximum of {counted(maximum, 'worker')}"
+    minimum = ctx.policy.workers.min
+    if safe_runs < minimum:
+        return f"the minimum is {counted(minimum, 'worker')}"
+    return f"a pod has room for {counted(safe_runs, 'concurrent run')}"

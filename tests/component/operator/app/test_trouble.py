@@ -29,14 +29,14 @@ MERGE = "application/merge-patch+json"
 SECRET = "s3cret"
 FAULTY_INTERVAL_SECONDS = 7
 FAULTY = f"""
-from agentscaler.core.constraints import limits
+from agentscaler.core.constraints.guards import priority
 
 def break_down(ctx):
     if ctx.policy.interval_seconds == {FAULTY_INTERVAL_SECONDS}:
         raise ZeroDivisionError("a bug")
     return ()
 
-limits.GUARDS = (*limits.GUARDS, break_down)
+priority.GUARDS = (*priority.GUARDS, break_down)
 from agentscaler_cli.commands import app
 app()
 """
@@ -52,7 +52,6 @@ def break_down(tracked, *rest):
     return restore_state(tracked, *rest)
 
 decisions.restore_state = break_down
-from agentscaler_cli.commands import app
 app()
 """
 """A program that raises for the same policy when it restores an object's state."""

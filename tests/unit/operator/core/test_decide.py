@@ -27,7 +27,7 @@ from agentscaler.core.model.policy import (
 from agentscaler.core.model.settings import Breaker, Cache, SettingName
 from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
-from agentscaler.core.sizing.replicas import HOLD_SECONDS
+from agentscaler.core.sizing.stabilization import SCALE_IN_WINDOW_SECONDS
 from tests.support import ROOT
 from tests.support.core.worlds import (
     BUSY,
@@ -136,7 +136,7 @@ class TestBoundsAndBehavior:
     def test_scale_down_waits_for_the_stabilization_window(self) -> None:
         loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
         loop.ticks(2, **BUSY)
-        held_until = loop.now + HOLD_SECONDS
+        held_until = loop.now + SCALE_IN_WINDOW_SECONDS
         while loop.tick().settings.replicas >= 5:
             assert loop.now < held_until + MEAN_SECONDS
         assert loop.now >= held_until

@@ -1,0 +1,74 @@
+"""The order of the guards. If two limits conflict, that of the later guard wins.
+
+Example: metrics are missing, so `missing_data` keeps the 20 workers of a pod. Only 12 runs fit into its memory, and
+`memory_limits` comes later, so the pod gets 12. If the user's minimum is 15, `bounds` makes it 15.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from math import ceil
+
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.guards import capacity, health, memory, scale_in, spec
+from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.estimators.demand.admission import burst_workers
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.settings import SettingName
+
+Guard = Callable[[DecisionContext], Iterator[Limit]]
+
+
+def all_limits(ctx: DecisionContext) -> tuple[Limit, ...]:
+    """Return the limits of all guards, lowest priority first."""
+    return tuple(limit for guard in GUARDS for limit in guard(ctx))
+
+
+def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Limit]:
+    """Lower the workers in a burst, so that runs wait in the shared queue, from which new pods can take them.
+
+    A run that a pod has admitted cannot move. Waiting helps only if pods can be added, so this guard asks the others.
+    """
+    work = ctx.work
+    if work is None:
+        return
+    workers = burst_workers(ctx)
+    if workers is None:
+        return
+    other_limits = (limit for guard in GUARDS if guard is not leave_burst_for_new_pods for limit in guard(ctx))
+    allowed_replicas = min(
+        limit.max for limit in other_limits if limit.knob is SettingName.REPLICAS and limit.max is not None
+    )
+    if allowed_replicas > ctx.serving_pods:
+        runs_per_allowed_pod = ceil(work.load / allowed_replicas)
+        yield Limit(Cause.NEW_PODS, max=max(workers, runs_per_allowed_pod), knob=SettingName.WORKERS)
+
+
+GUARDS: tuple[Guard, ...] = (
+    capacity.unknown_capacity,
+    health.failures,
+    capacity.useless_pods,
+    leave_burst_for_new_pods,
+    capacity.total_concurrency,
+    capacity.saturation,
+    scale_in.running_runs,
+    scale_in.running_jobs,
+    health.missing_data,
+    health.rollout,
+    health.fallback,
+    memory.killed_pods,
+    capacity.scrape_timeouts,
+    health.missing_pods,
+    spec.behavior,
+    scale_in.state_in_memory,
+    scale_in.preconditions,
+    scale_in.removal_order,
+    spec.pause_of_one_direction,
+    memory.memory_limits,
+    spec.restart_interval,
+    spec.full_pause,
+    spec.reachability,
+    spec.unstated_maximum,
+    spec.bounds,
+)
+"""All guards, in order of rising priority."""

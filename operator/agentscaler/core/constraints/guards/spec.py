@@ -1,0 +1,105 @@
+"""Guards that enforce what the user has configured: rate limits, pauses, the restart interval, sleep and bounds."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from agentscaler.core.constraints.behavior import allowed
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.limits import Limit, no_reduction
+from agentscaler.core.constraints.schedules import window
+from agentscaler.core.estimators.demand import sleep
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.settings import SettingName, size_of
+
+_BOUNDED_SETTINGS = (SettingName.REPLICAS, SettingName.WORKERS, SettingName.CACHE)
+"""The settings that limits apply to."""
+
+
+def behavior(ctx: DecisionContext) -> Iterator[Limit]:
+    """Apply the `behavior` policies as the HPA does. Without `behavior` there is no rate limit."""
+    rules = ctx.policy.replicas.behavior
+    if rules is None:
+        return
+    minimum = allowed(ctx.current.replicas, rules.scale_down, ctx.state.changes, ctx.now, up=False)
+    maximum = allowed(ctx.current.replicas, rules.scale_up, ctx.state.changes, ctx.now, up=True)
+    yield Limit(Cause.BEHAVIOR, min=minimum, numbers={"replicas": minimum}, reported=True)
+    yield Limit(Cause.BEHAVIOR, max=maximum, numbers={"replicas": maximum}, reported=True)
+
+
+def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
+    """Apply a pause of scale-in or of scale-out. The guard for memory has a higher priority and can override it."""
+    if ctx.policy.paused_scale_in:
+        yield from no_reduction(ctx, Cause.PAUSED_SCALE_IN)
+    if ctx.policy.paused_scale_out:
+        for setting in _BOUNDED_SETTINGS:
+            is_reported = setting is not SettingName.CACHE
+            yield Limit(Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, setting), knob=setting, reported=is_reported)
+
+
+def restart_interval(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep the workers until pods may be restarted again, so that replicas are sized for what the pods really have."""
+    next_restart_at = ctx.target.restart_due_at
+    if next_restart_at is not None and ctx.now < next_restart_at:
+        workers = ctx.current.workers
+        yield Limit(Cause.RESTART_INTERVAL, min=workers, max=workers, knob=SettingName.WORKERS)
+
+
+def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
+    """Freeze all settings while both directions are paused. This overrides the guard for memory too."""
+    if not ctx.is_paused:
+        return
+    for setting in _BOUNDED_SETTINGS:
+        value = size_of(ctx.current, setting)
+        yield Limit(Cause.PAUSED, min=value, max=value, knob=setting)
+
+
+def reachability(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep or start one pod of a service that may sleep, unless the standby can take its place and holds no request.
+
+    Like a minimum, this overrides a pause. Otherwise pausing a sleeping service would take it down.
+    """
+    if ctx.policy.replicas.sleep is None:
+        return
+    if sleep.standby(ctx).request:
+        yield Limit(Cause.HELD_REQUEST, min=1)
+    elif sleep.obstacle(ctx):
+        yield Limit(Cause.CANNOT_SLEEP, min=1)
+    elif not sleep.is_covered(ctx):
+        yield Limit(Cause.NO_STANDBY, min=1)
+
+
+def unstated_maximum(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep the pods of a workload that exceeds the default maximum, because they could not return after a scale-in."""
+    if is_above_assumed_maximum(ctx):
+        yield Limit(Cause.UNSTATED_MAXIMUM, min=ctx.current.replicas)
+
+
+def is_above_assumed_maximum(ctx: DecisionContext) -> bool:
+    """Return whether the workload is larger than a maximum that the user has not stated."""
+    policy = ctx.policy.replicas
+    return policy.mode is Mode.AUTO and policy.assumed_max is not None and ctx.target.replicas > policy.assumed_max
+
+
+def bounds(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep every setting within the user's bounds."""
+    yield from _replica_bounds(ctx)
+    ranges = {SettingName.WORKERS: ctx.policy.workers, SettingName.CACHE: ctx.policy.cache.max_bytes}
+    for setting, allowed_range in ranges.items():
+        if allowed_range is not None:
+            yield Limit(Cause.MINIMUM, min=allowed_range.min, knob=setting)
+            yield Limit(Cause.MAXIMUM, max=allowed_range.max, knob=setting)
+
+
+def _replica_bounds(ctx: DecisionContext) -> Iterator[Limit]:
+    """Yield the bounds of the replicas. The policy already has those of the active schedules, which are named here."""
+    policy = ctx.policy.replicas
+    active_window = window(policy, ctx.now)
+    if active_window is None:
+        yield Limit(Cause.MINIMUM, min=policy.min)
+        yield Limit(Cause.MAXIMUM, max=policy.max, reported=True)
+    else:
+        numbers = {"names": ", ".join(active_window.names), "low": policy.min, "high": policy.max}
+        yield Limit(Cause.SCHEDULE, min=policy.min, numbers=numbers)
+        yield Limit(Cause.SCHEDULE, max=policy.max, numbers=numbers, reported=True)

@@ -1,0 +1,141 @@
+"""The status conditions that follow from a decision alone. The controller adds those about its own reads and writes.
+
+Invariant: a message contains no number that drifts, because every change of a message causes a status write.
+"""
+
+from __future__ import annotations
+
+from agentscaler.api.conditions import Condition, ConditionType, Reason
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.guards.spec import is_above_assumed_maximum
+from agentscaler.core.constraints.schedules import unknown_zone
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.estimators.memory.fit import is_memory_fixed, is_sized_above_objective
+from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.explanation.leak import memory_leak
+from agentscaler.core.explanation.metrics import metrics_available
+from agentscaler.core.explanation.objectives import objective_unreachable, objectives_met
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.sizing.proposal import Proposal
+
+
+def conditions(
+    ctx: DecisionContext, proposal: Proposal, state: ControllerState, replicas: int
+) -> tuple[Condition, ...]:
+    """Return the conditions of a decision that results in this state and this replica count."""
+    always_present = (
+        _scaling_active(ctx, proposal),
+        metrics_available(ctx),
+        _scaling_limited(ctx, proposal, state),
+        objectives_met(ctx),
+        objective_unreachable(ctx),
+        _uneven_load(ctx),
+    )
+    optional = (queue.grace_period(ctx), memory_leak(ctx), sleep.sleeping(ctx, replicas), _stalled(ctx))
+    return (*always_present, *(condition for condition in optional if condition is not None))
+
+
+def wakes_on_demand(ctx: DecisionContext) -> bool:
+    """Return whether a service without pods is idle, as opposed to kept there by the user or another controller."""
+    may_idle_at_zero = queue.idles(ctx) or ctx.policy.replicas.sleep is not None
+    return may_idle_at_zero and sleep.may_wake(ctx)
+
+
+def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
+    """Return the ScalingActive condition, which names the first reason why the settings do not follow the load."""
+    kind = ConditionType.SCALING_ACTIVE
+    policy = ctx.policy
+    are_replicas_tuned = policy.replicas.mode is Mode.AUTO
+    if policy.replicas.manual == 0:
+        why = "spec.replicas is 0. Set it to 1 or more to start scaling."
+        return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
+    if ctx.state.stopped and are_replicas_tuned:
+        why = "The Deployment was scaled to 0 outside the operator. Scale it to 1 or more to resume autoscaling."
+        return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
+    if ctx.is_paused:
+        return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
+
+    is_count_managed = are_replicas_tuned or ctx.state.manual_takes_precedence or ctx.target.conflict
+    note_on_count = "" if is_count_managed else " The replica count changes only when spec.replicas changes."
+    modes = policy.modes.values()
+    if Mode.AUTO not in modes:
+        reason = Reason.RECOMMEND_ONLY if Mode.RECOMMEND in modes else Reason.SWITCHED_OFF
+        return Condition(kind, False, reason, f"No setting is in Auto mode.{note_on_count}")
+
+    if proposal.settings.replicas == 0:
+        if wakes_on_demand(ctx):
+            return _scaling_active_while_idle(ctx)
+        if are_replicas_tuned:
+            why = "The idle service is scaled to zero, as a schedule allows."
+            return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
+    if ctx.is_load_unknown and not sleep.is_unscraped(ctx):
+        return Condition(kind, False, Reason.HOLDING_UNKNOWN, "Load metrics are missing, so capacity is not reduced.")
+    return Condition(kind, True, Reason.SIGNALS_FRESH, f"Settings in Auto mode are tuned from metrics.{note_on_count}")
+
+
+def _scaling_active_while_idle(ctx: DecisionContext) -> Condition:
+    """Return the ScalingActive condition of a service without pods that a request or a message should start."""
+    kind = ConditionType.SCALING_ACTIVE
+    if ctx.policy.replicas.sleep is not None:
+        return Condition(kind, True, Reason.IDLE, "The service has no pods until a request arrives.")
+    if not queue.has_lower_bound(ctx.policy, ctx.observation):
+        why = "The queue's metrics are missing, so a message would not start a pod."
+        return Condition(kind, False, Reason.HOLDING_UNKNOWN, why)
+    return Condition(kind, True, Reason.IDLE, "The service has no pods until a message arrives in its queue.")
+
+
+def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: ControllerState) -> Condition:
+    """Return the ScalingLimited condition: a persistent cause, or else the last reported limit that changed a value."""
+    kind = ConditionType.SCALING_LIMITED
+    cause = _persistent_cause(ctx, state)
+    if cause is not None:
+        return Condition(kind, True, cause.reason, cause.message)
+    for limit in reversed(proposal.applied_limits):
+        if limit.reported:
+            return Condition(kind, True, limit.cause.reason, limit.condition)
+    why = "No maximum or policy limits scaling. If there are more pods than expected, `agentscaler explain` shows why."
+    return Condition(kind, False, Reason.WITHIN_RANGE, why)
+
+
+def _persistent_cause(ctx: DecisionContext, state: ControllerState) -> Cause | None:
+    """Return a cause that is reported for as long as it exists, even if it changes no value in this decision."""
+    if is_above_assumed_maximum(ctx):
+        return Cause.UNSTATED_MAXIMUM
+    if state.open_order is not None:
+        return Cause.NAMED_SIZE
+    if bottleneck.is_shared(ctx):
+        return Cause.SHARED_BOTTLENECK
+    if is_sized_above_objective(ctx):
+        return Cause.FIXED_MEMORY
+    if ctx.bytes_above_objective:
+        return Cause.FIXED_MEMORY if is_memory_fixed(ctx) else Cause.MEMORY_PRESSURE
+    return None
+
+
+def _uneven_load(ctx: DecisionContext) -> Condition:
+    """Return the UnevenLoad condition."""
+    kind = ConditionType.UNEVEN_LOAD
+    if ctx.state.routing.uneven:
+        why = (
+            "Runs stay queued at some pods while other pods are idle, so more pods would not help. "
+            "Clients probably keep their connections, or the Service has session affinity. "
+            "Limit the lifetime of client connections, turn session affinity off, "
+            "or use a load balancer that balances requests instead of connections."
+        )
+        return Condition(kind, True, Reason.PINNED_CLIENTS, why)
+    return Condition(kind, False, Reason.BALANCED, "No pod has a persistent queue while other pods are idle.")
+
+
+def _stalled(ctx: DecisionContext) -> Condition | None:
+    """Return the Stalled condition if pods do not start or a schedule is invalid, else None."""
+    pod = late_pod(ctx)
+    if pod:
+        why = f"Requested pods are not becoming ready ({pod.problem_kind}). Run `kubectl describe pod` for details."
+        return Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)
+    schedule_error = unknown_zone(ctx.policy)
+    if schedule_error:
+        return Condition(ConditionType.STALLED, True, Reason.INVALID_SCHEDULE, schedule_error)
+    return None

@@ -1,0 +1,93 @@
+"""The diagnosis: one word for the current bottleneck of the service, or for its state if it has none."""
+
+from __future__ import annotations
+
+from math import inf
+
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.concurrency.capacity import ceiling, trusted_runs, worker_cap
+from agentscaler.core.estimators.demand import background, queue, sleep
+from agentscaler.core.estimators.memory import crowding
+from agentscaler.core.estimators.memory.fit import fit
+from agentscaler.core.estimators.provider import hides_demand
+from agentscaler.core.estimators.slo import experiment, misses
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import Work
+from agentscaler.core.sizing.runs_per_pod import background_runs_per_pod
+
+OVERSIZED_SHARE = 0.4
+"""The share of the pods' capacity below which their load gives the diagnosis Oversized.
+
+It is low enough that ordinary headroom does not count as oversized.
+"""
+
+
+def diagnose(ctx: DecisionContext) -> Diagnosis:
+    """Return the bottleneck of the service, or else its state."""
+    diagnosis = _diagnose_capacity(ctx)
+    has_enough_capacity = diagnosis in {Diagnosis.STEADY, Diagnosis.OVERSIZED}
+    if has_enough_capacity and (misses.missed(ctx) or misses.has_crashed(ctx)):
+        return Diagnosis.DEGRADED
+    return diagnosis
+
+
+def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
+    """Return the first diagnosis that applies."""
+    if not ctx.target.replicas and sleep.needs_no_pods(ctx):
+        return Diagnosis.IDLE
+    if ctx.bytes_above_objective > 0:
+        return Diagnosis.MEMORY_BOUND
+    if ctx.knowledge is Knowledge.DEAD:
+        return Diagnosis.DEAD
+    if ctx.knowledge is Knowledge.EXTERNAL:
+        return _diagnose_queue(ctx)
+    work = ctx.work
+    if work is None:
+        return Diagnosis.UNKNOWN
+
+    is_provider_outage = ctx.state.replicas_before_outage and hides_demand(ctx)
+    if bottleneck.is_shared(ctx) or is_provider_outage:
+        return Diagnosis.DEPENDENCY_BOUND
+    if ctx.state.routing.uneven:
+        return Diagnosis.UNEVEN
+    workers = ctx.applied_workers or 1
+    if work.surge:
+        return Diagnosis.WORKER_BOUND if _possible_workers(ctx) > workers else Diagnosis.REPLICA_BOUND
+    exceeds_ceiling = work.lasting > (ceiling(ctx) or inf) * ctx.serving_pods
+    if ctx.state.backlog is not None or exceeds_ceiling:
+        return Diagnosis.SLOW
+    return _diagnose_utilization(ctx, work, runs_per_pod=min(workers, trusted_runs(ctx)))
+
+
+def _possible_workers(ctx: DecisionContext) -> int:
+    """Return the workers that the memory, the concurrency ceiling and the user's maximum allow; 0 if unknown."""
+    maximum = ctx.policy.workers.max
+    return min(fit(ctx, conservative=True) or 0, worker_cap(ctx) or maximum, maximum)
+
+
+def _diagnose_utilization(ctx: DecisionContext, work: Work, runs_per_pod: int) -> Diagnosis:
+    """Return whether a service without a bottleneck is Idle, Oversized or Steady."""
+    pods = ctx.serving_pods
+    background_runs = background.runs(ctx)
+    if background_runs > work.load:
+        background_capacity = background_runs_per_pod(ctx) * pods
+        return Diagnosis.OVERSIZED if background_runs < OVERSIZED_SHARE * background_capacity else Diagnosis.STEADY
+    if work.load == 0 and (ctx.has_only_gauge or ctx.value(SignalName.REQUEST_RATE_60) == 0):
+        return Diagnosis.IDLE
+    replicas_for_objectives = max(experiment.replicas(ctx), crowding.memory_replicas(ctx))
+    if replicas_for_objectives > max(OVERSIZED_SHARE * pods, 1):
+        return Diagnosis.STEADY  # The objectives need these pods, although they are not full.
+    return Diagnosis.OVERSIZED if work.running < OVERSIZED_SHARE * runs_per_pod * pods else Diagnosis.STEADY
+
+
+def _diagnose_queue(ctx: DecisionContext) -> Diagnosis:
+    """Return the diagnosis of a service of which only the broker's queue is known."""
+    jobs = queue.demand(ctx)
+    if not jobs:
+        return Diagnosis.IDLE
+    capacity = (ctx.policy.replicas.external_target or 0.0) * ctx.target.ready_replicas
+    if jobs > capacity:
+        return Diagnosis.REPLICA_BOUND
+    return Diagnosis.OVERSIZED if jobs < OVERSIZED_SHARE * capacity else Diagnosis.STEADY

@@ -1,0 +1,64 @@
+"""The MetricsAvailable condition, and the advice for pods whose metrics do not show their capacity."""
+
+from __future__ import annotations
+
+from agentscaler.api.conditions import Condition, ConditionType, Reason
+from agentscaler.core.estimators import scrapes
+from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.explanation.objectives import lacks_memory
+from agentscaler.core.model.context import DecisionContext, Knowledge
+
+UNMEASURED = (
+    "The pods' metrics do not show how many runs a pod can serve at once. "
+    "Unless their capacity is stated, they are sized for what they were seen to hold, and scale in by small steps. "
+    "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
+    "or use a current gate or client library."
+)
+"""The message in the status and in `explain` for pods without cohort counters."""
+_SCRAPES_TIME_OUT = (
+    "The scrapes of most pods time out. If they wait behind runs, the pods are overloaded, so the operator tests "
+    "whether more pods help. Otherwise, check that no NetworkPolicy blocks Prometheus, and that it is not overloaded."
+)
+
+
+def metrics_available(ctx: DecisionContext) -> Condition:
+    """Return the MetricsAvailable condition. Queue workers and sleeping services need not have metrics of pods."""
+    return queue.metrics_available(ctx) or sleep.metrics_available(ctx) or _pod_metrics_available(ctx)
+
+
+def _pod_metrics_available(ctx: DecisionContext) -> Condition:
+    """Return the condition for the first problem with the pods' metrics."""
+    kind = ConditionType.METRICS_AVAILABLE
+    if scrapes.most_time_out(ctx):
+        all_down = ctx.knowledge is Knowledge.DEAD
+        return Condition(kind, False, Reason.TARGETS_DOWN if all_down else Reason.SIGNALS_PARTIAL, _SCRAPES_TIME_OUT)
+    if ctx.knowledge is Knowledge.DEAD:
+        why = "Prometheus reports all scrape targets of these pods as down."
+        return Condition(kind, False, Reason.TARGETS_DOWN, why)
+    if ctx.observation.problems:
+        reason, message = ctx.observation.problems[0]
+        return Condition(kind, ctx.knowledge is Knowledge.KNOWN, Reason(reason), message)
+    has_been_partial_for_long = ctx.knowledge is Knowledge.PARTIAL and ctx.state.known_since is None
+    if has_been_partial_for_long:
+        why = (
+            "Some ready pods have reported no metrics for a while, so capacity is not reduced. "
+            "Check that Prometheus scrapes every pod."
+        )
+        return Condition(kind, False, Reason.SIGNALS_PARTIAL, why)
+    if ctx.knowledge is Knowledge.UNKNOWN:
+        why = "No metric of in-flight runs was found. Check that Prometheus scrapes the agent's pods."
+        return Condition(kind, False, Reason.SIGNALS_EMPTY, why)
+
+    # The load is known, so the condition is true. It can still warn about the memory objective.
+    # The memory limit is read from the pods and not from their template, so it is unknown until a pod is ready.
+    has_no_memory_limit = ctx.target.memory_limit_bytes is None and ctx.target.ready_replicas > 0
+    if has_no_memory_limit and ctx.policy.objectives.memory_ratio is not None:
+        why = "The container has no memory limit, so the memory objective is ignored. Set resources.limits.memory."
+        return Condition(kind, True, Reason.NO_MEMORY_LIMIT, why)
+    if lacks_memory(ctx):
+        why = (
+            "The pods' memory use is unknown, so the memory objective is not enforced. Check that Prometheus has "
+            "container_memory_working_set_bytes for the container or its pod, or set spec.signals.overrides.memory."
+        )
+        return Condition(kind, True, Reason.MEMORY_UNKNOWN, why)
+    return Condition(kind, True, Reason.SIGNALS_FRESH, "All required metrics are available.")

@@ -1,0 +1,110 @@
+"""The reason of a decision, and the sentence that summarizes it.
+
+A summary lists the changes and then their causes. Without a change, it gives the diagnosis and the binding limit:
+
+    workers 20 -> 30: a pod has room for 30 concurrent runs
+    no change: capacity exceeds the load; the minimum is 3
+"""
+
+from __future__ import annotations
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.slo import misses
+from agentscaler.core.explanation.conditions import wakes_on_demand
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.decision import Diagnosis, Step
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.settings import SettingName, Settings, changed_settings, describe
+from agentscaler.core.sizing.proposal import Proposal
+
+NO_CHANGE_SUMMARIES = {
+    Diagnosis.IDLE: "no traffic",
+    Diagnosis.STEADY: "capacity matches the load",
+    Diagnosis.OVERSIZED: "capacity exceeds the load",
+    Diagnosis.UNKNOWN: "load metrics are missing, so all settings are held",
+    Diagnosis.DEAD: "all scrape targets are down, so all settings are held",
+    Diagnosis.WORKER_BOUND: "all workers are busy",
+    Diagnosis.REPLICA_BOUND: "all workers of all replicas are busy",
+    Diagnosis.DEPENDENCY_BOUND: "the model provider or another shared dependency limits throughput",
+    Diagnosis.UNEVEN: "runs are queued at some pods while others are idle",
+    Diagnosis.SLOW: "runs may be waiting inside the agent",
+    Diagnosis.MEMORY_BOUND: "memory use is above the objective",
+    Diagnosis.DEGRADED: "the load fits, but the ObjectivesMet condition reports a problem",
+}
+"""The clause for each diagnosis in the summary of a decision that changes nothing."""
+
+
+def reason_and_summary(
+    ctx: DecisionContext, proposal: Proposal, settings: Settings, diagnosis: Diagnosis
+) -> tuple[Reason, str]:
+    """Return the reason for the most important change or for the lack of one, and the summary."""
+    changed = changed_settings(ctx.live, settings)
+    if not changed:
+        return _reason_for_no_change(ctx, proposal, diagnosis), _summary_of_no_change(proposal, settings, diagnosis)
+
+    changes: list[str] = []
+    causes: list[tuple[Reason, str]] = []
+    for setting in changed:
+        before = describe(ctx.live, setting)
+        after = describe(settings, setting)
+        changes.append(f"{setting} {_or_unset(before)} -> {_or_unset(after)}")
+        steps = _decisive_steps(_applied_steps(ctx, proposal, setting), before, after)
+        if steps:
+            causes += [(step.reason, step.message) for step in steps]
+        else:
+            causes.append((Reason.MANUAL, "set in the spec"))
+    main_reason, _ = causes[0]
+    distinct_clauses = dict.fromkeys(clause for _, clause in causes)
+    return main_reason, f"{', '.join(changes)}: {'; '.join(distinct_clauses)}"
+
+
+def _or_unset(value: int | str | None) -> int | str:
+    return "unset" if value is None else value
+
+
+def _applied_steps(ctx: DecisionContext, proposal: Proposal, setting: SettingName) -> list[Step]:
+    """Return the steps of a setting. Outside Auto mode, they are only recommendations and explain no change."""
+    if ctx.policy.modes[setting] is not Mode.AUTO and not ctx.is_stopped:
+        return []
+    return [step for step in proposal.steps if step.knob is setting]
+
+
+def _decisive_steps(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:
+    """Return a setting's first step in the direction of its final change, and its last step, which may cap it."""
+    if not isinstance(before, int) or not isinstance(after, int):  # Such a change has no direction.
+        return steps[-1:]
+    is_increase = after > before
+    same_direction = [step for step in steps if isinstance(step.after, int) and (step.after > before) == is_increase]
+    return same_direction[:1] + steps[-1:]
+
+
+def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Diagnosis) -> str:
+    if not settings.replicas:
+        return "no change: the service is scaled to zero"
+    summary = f"no change: {NO_CHANGE_SUMMARIES[diagnosis]}"
+    if proposal.binding_limits:
+        summary += f"; {proposal.binding_limits[0].message}"
+    return summary
+
+
+def _reason_for_no_change(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis) -> Reason:
+    """Return the first reason that explains why nothing changes."""
+    if ctx.policy.replicas.manual == 0:
+        return Reason.SCALED_TO_ZERO
+    if ctx.is_paused:
+        return Reason.PAUSED
+    if ctx.target.conflict and ctx.policy.replicas.mode is not Mode.OFF:
+        return Reason.HOLDING_CONFLICT
+    if ctx.live.replicas == 0:
+        waits_for_work = diagnosis is Diagnosis.IDLE and wakes_on_demand(ctx)
+        return Reason.IDLE if waits_for_work else Reason.SCALED_TO_ZERO
+    if ctx.is_load_unknown:
+        return Reason.HOLDING_UNKNOWN
+    if bottleneck.is_shared(ctx):
+        return Reason.SHARED_BOTTLENECK
+    if diagnosis is Diagnosis.DEPENDENCY_BOUND:
+        return Reason.HOLDING_DEPENDENCY
+    if proposal.binding_limits:
+        return proposal.binding_limits[0].reason
+    return Reason.OBJECTIVE_MISSED if misses.missed(ctx) else Reason.STEADY

@@ -1,0 +1,128 @@
+"""How many workers should a pod give up, so that its cache can have their memory?
+
+`workers` gives a pod as many workers as fit beside the smallest cache. The cache cannot just borrow the memory of the
+idle ones, because a burst fills all workers before the cache can shrink. So this module limits the workers instead.
+
+Invariant: a pod keeps the workers that the load needs. That need is computed at `replicas.min`, so the cache never
+prevents a scale-in.
+
+Example: a pod has 600 MiB for its cache and for runs of 20 MiB each, and the load needs 10 workers. Beside a full cache
+of 200 MiB, the workers grow to 20 instead of 30. If that cache evicts entries, they return to 10, so that it can grow
+to 400 MiB.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import ceil
+from statistics import median
+from typing import NamedTuple
+
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
+from agentscaler.core.estimators.memory.fit import free_bytes
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.policy import Mode, Range
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.state import Work
+from agentscaler.core.sizing.cache import GROWTH, MIN_CHANGE, next_larger_size
+from agentscaler.core.sizing.proposal import Proposal
+
+SPARE_WORKERS = 2.0
+"""The workers that a pod keeps beside a cache, as a multiple of their usual need.
+
+A higher multiple absorbs larger bursts, and leaves less memory for the cache.
+"""
+
+
+class _WorkerDemand(NamedTuple):
+    """What the recent load asks of one pod, if the service has its minimum of replicas."""
+
+    peak_runs: float
+    workers: int
+    """The workers that cover the peak and a multiple of the usual load."""
+
+
+def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Limit]:
+    """Yield a limit for the workers that the load does not need, if they would take the memory of a cache in use."""
+    work = ctx.work
+    current_workers = ctx.current.workers
+    proposed_workers = proposal.settings.workers
+    cache_size = proposal.settings.cache.max_bytes
+    cache_bounds = ctx.policy.cache.max_bytes
+    if not _can_trade_workers_for_cache(ctx) or work is None or cache_bounds is None:
+        return
+    if not current_workers or not proposed_workers or not cache_size:
+        return
+    cache_bytes = _bytes_in_use(ctx, cache_size)
+    if not cache_bytes:
+        return
+
+    demand = _worker_demand(ctx, work, proposed_workers)
+    new_size = _new_cache_size(ctx, cache_size, cache_bounds, demand.workers)
+    if new_size:
+        cache_bytes = new_size
+    # Workers are lowered only for a new cache size. Otherwise they just stop growing, until the load needs more.
+    keeps_current_workers = not new_size and demand.peak_runs <= current_workers
+    fewest_workers = current_workers if keeps_current_workers else demand.workers
+    if proposed_workers < fewest_workers:
+        return
+
+    maximum = _most_workers_beside_cache(ctx, cache_bytes, cache_bounds, fewest_workers, proposed_workers)
+    # The memory estimate is noisy, so workers that suffice do not follow every small gain.
+    is_small_gain = current_workers < maximum < min(proposed_workers, (1.0 + MIN_CHANGE) * current_workers)
+    if is_small_gain and current_workers >= fewest_workers:
+        maximum = current_workers
+    yield Limit(Cause.IDLE_WORKERS, max=maximum, knob=SettingName.WORKERS)
+
+
+def _can_trade_workers_for_cache(ctx: DecisionContext) -> bool:
+    """Return whether cache and workers share a container, and the operator can change both without a restart."""
+    policy = ctx.policy
+    are_both_tuned = policy.cache.mode is Mode.AUTO and policy.workers.mode is Mode.AUTO
+    return are_both_tuned and not policy.cache.in_sidecar and not ctx.target.restart_delivery
+
+
+def _bytes_in_use(ctx: DecisionContext, cache_size: int) -> float:
+    """Return how much of its size the cache may soon fill."""
+    held_bytes = ctx.value(SignalName.CACHE_BYTES)
+    if held_bytes is None:
+        # Without a series, the agent has no cache. If the query has failed, the cache may well be full.
+        has_no_series = ctx.observation.signal(SignalName.CACHE_BYTES).health is Health.EMPTY
+        return 0 if has_no_series else cache_size
+    if ctx.amount(SignalName.CACHE_EXPIRED_RATE):  # The entries that have expired may return.
+        return cache_size
+    return min(cache_size, GROWTH * held_bytes)
+
+
+def _worker_demand(ctx: DecisionContext, work: Work, proposed_workers: int) -> _WorkerDemand:
+    """Return the demand of the current and the recorded load. It includes the workers that the user has asked for."""
+    policy = ctx.policy
+    fewest_pods = max(policy.replicas.min, 1)
+    loads = [work.ahead, work.load, *(sample.value for sample in ctx.state.peaks)]
+    peak_runs = max(max(loads) / fewest_pods, ctx.amount(SignalName.IN_FLIGHT_MAX))
+    for_usual_load = SPARE_WORKERS * median(loads) / fewest_pods
+    stated_workers = max(policy.workers.initial or DEFAULT_WORKERS, policy.workers.min)
+    workers = ceil(min(proposed_workers, max(peak_runs, for_usual_load, stated_workers)))
+    return _WorkerDemand(peak_runs, workers)
+
+
+def _new_cache_size(ctx: DecisionContext, cache_size: int, bounds: Range, needed_workers: int) -> int | None:
+    """Return the size that the user has just set or that the cache would grow to, or None if the size stays."""
+    if cache_size != ctx.live.cache.max_bytes:
+        return cache_size
+    if ctx.policy.paused_scale_out:
+        return None
+    available_bytes = min(free_bytes(ctx, needed_workers, conservative=True) or 0, bounds.max)
+    return next_larger_size(ctx, cache_size, available_bytes)
+
+
+def _most_workers_beside_cache(ctx: DecisionContext, cache_bytes: float, bounds: Range, fewest: int, most: int) -> int:
+    """Return the most workers from `fewest` to `most` that leave `cache_bytes` free, or `fewest` if none do."""
+    for workers in range(most, fewest, -1):
+        unused_bytes = free_bytes(ctx, workers, conservative=True)
+        if unused_bytes is None or bounds.clamped(unused_bytes) >= cache_bytes:
+            return workers
+    return fewest

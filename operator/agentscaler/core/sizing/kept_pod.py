@@ -1,0 +1,131 @@
+"""Is the growth of memory really a leak? One old pod is kept to find out.
+
+Memory that levels off, such as a cache of fixed size, looks like a leak until it does. If every pod were replaced in
+time, none would ever show that. The first old pod therefore stays beside its successor, until it is close to its
+memory limit. If it reaches that deadline, the leak is *proven*, and no further pod is kept.
+
+The successor already runs, so removing the kept pod is a plain scale-in. It needs no node, no free replica below the
+maximum, and no metrics.
+
+Example: the load needs 3 pods. The first round adds a fourth and does not drain the old pod. At the deadline, the count
+returns to 3 and that pod goes.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.estimators.memory.leak import needs_witness, seconds_to_keep
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.leak import Leak, Replacement
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.proposal import Proposal
+from agentscaler.core.sizing.replacement_round import (
+    Progress,
+    drain_old_pods,
+    hold_new_pods,
+    is_blocked,
+    is_service_known,
+    override_replicas,
+)
+
+
+def keep_instead_of_draining(
+    ctx: DecisionContext, leak: Leak, progress: Progress, proposal: Proposal
+) -> tuple[Leak, Progress]:
+    """Keep the first pod of a round that is about to drain it, if the growth has not been tested yet.
+
+    Args:
+        ctx: The context.
+        leak: The leak, with or without a kept pod.
+        progress: The step that the round would take.
+        proposal: The proposal without that step.
+    """
+    replacement = progress.replacement
+    if replacement is None or not progress.proposal.leaving_pod:
+        return leak, progress
+    if leak.kept_pod or not needs_witness(ctx, leak):
+        return leak, progress
+
+    with_kept_pod = update_deadline(ctx, replace(leak, kept_pod=replacement.pod))
+    if with_kept_pod.kept_until <= ctx.now:  # The pod is already as close to its limit as a kept pod may get.
+        return replace(leak, is_proven=True), progress
+    return with_kept_pod, Progress(_without_first_pod(replacement), hold_new_pods(ctx, replacement, proposal))
+
+
+def _without_first_pod(replacement: Replacement) -> Replacement | None:
+    """Return the round for the other old pods, or None if there are none. The first pod counts as one that stays."""
+    if not replacement.others:
+        return None
+    return Replacement(
+        pod=replacement.others[0],
+        held_bytes=0.0,
+        replicas=replacement.replicas + 1,
+        others=replacement.others[1:],
+    )
+
+
+def update_deadline(ctx: DecisionContext, leak: Leak) -> Leak:
+    """Update the deadline of the kept pod, or forget a pod that has gone. Without metrics, the deadline stays."""
+    pods = ctx.target.pod_memory
+    if not leak.kept_pod or pods is None:
+        return leak
+    kept_pod = next((pod for pod in pods if pod.name == leak.kept_pod and not pod.terminating), None)
+    if kept_pod is None:
+        return replace(leak, kept_pod="", kept_until=0.0)
+    if kept_pod.held_bytes is None:
+        return leak
+    return replace(leak, kept_until=ctx.now + seconds_to_keep(ctx, leak, kept_pod.held_bytes))
+
+
+def hold_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Proposal:
+    """Keep one more pod than the load needs while a pod is kept."""
+    if not leak.kept_pod:
+        return proposal
+    bounds = ctx.policy.replicas
+    current = ctx.target.replicas
+    proposed_replicas = proposal.settings.replicas
+    need = max(bounds.min, proposal.needed or 0, 1)
+    with_successor = min(need + 1, bounds.max)
+    is_scale_out = proposed_replicas > current
+    if is_scale_out or not 0 < proposed_replicas < with_successor:
+        return proposal
+    # This adds a replica only at the user's minimum, where the kept pod could not be removed otherwise.
+    replicas = with_successor if current <= bounds.min else min(with_successor, current)
+    why = f"pod {leak.kept_pod} stays beside its successor, to show whether its memory levels off"
+    return override_replicas(proposal, replicas, why)
+
+
+def should_be_removed(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> bool:
+    """Return whether the kept pod goes now, whatever the load is."""
+    if not leak.kept_pod or ctx.target.pod_memory is None:
+        return False
+    is_due = ctx.now >= leak.kept_until or _blocks_other_rounds(ctx, proposal)
+    leaves_enough_pods = ctx.target.ready_replicas > max(ctx.policy.replicas.min, 1)
+    return is_due and leaves_enough_pods and _is_no_pod_starting(ctx)
+
+
+def remove(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak, Progress]:
+    """Drain the kept pod. That proves the leak if complete metrics show the pod at its deadline."""
+    replicas = ctx.target.ready_replicas - 1
+    progress = drain_old_pods(Replacement(leak.kept_pod, held_bytes=0.0, replicas=replicas), proposal, replicas)
+    is_proven = ctx.now >= leak.kept_until and is_service_known(ctx)
+    return replace(leak, seen_at=ctx.now, is_proven=is_proven, kept_pod="", kept_until=0.0), progress
+
+
+def _blocks_other_rounds(ctx: DecisionContext, proposal: Proposal) -> bool:
+    """Return whether the kept pod takes the last replica, which the replacement of other pods needs."""
+    maximum = ctx.policy.replicas.max
+    is_at_maximum = ctx.target.replicas >= maximum
+    load_needs_fewer = (proposal.needed or 0) < maximum
+    has_other_old_pods = maximum > 2  # Of two pods, the other one is the young successor.
+    return ctx.state.replacement is None and is_at_maximum and load_needs_fewer and has_other_old_pods
+
+
+def _is_no_pod_starting(ctx: DecisionContext) -> bool:
+    """Return whether every pod is ready, except those that will not start.
+
+    Kubernetes removes the pods that are not ready first, so a scale-in would hit a starting pod instead.
+    """
+    target = ctx.target
+    if target.ready_replicas < target.replicas:
+        return is_blocked(ctx)
+    return target.ready_replicas == target.replicas

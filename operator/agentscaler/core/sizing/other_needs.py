@@ -1,0 +1,118 @@
+"""The replicas that something other than the pods' running and queued runs requires, each with its explanation.
+
+- *External demand* is work that those runs do not include: jobs in a broker's queue, requests that the standby holds
+  for a sleeping service, and runs that continue in the background after their response.
+- The *objectives* for latency, errors and memory can need more pods than the load fills.
+- Pods of *unknown capacity* get little more load than they have been seen to serve.
+
+These needs are counted in pods. `replicas` proposes the highest of them if it exceeds the need of the load.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
+from agentscaler.core.estimators.demand import background, queue, sleep
+from agentscaler.core.estimators.memory import crowding
+from agentscaler.core.estimators.own_metrics import peak, steps
+from agentscaler.core.estimators.slo import experiment
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.wording import counted
+from agentscaler.core.sizing.proposal import replicas_for
+from agentscaler.core.sizing.runs_per_pod import background_runs_per_pod, planned_runs
+
+
+class Need(NamedTuple):
+    """A replica count, with the reason and the clause that explain it to the user."""
+
+    replicas: int
+    reason: Reason
+    why: str
+
+
+def external_replicas(ctx: DecisionContext) -> int | None:
+    """Return the replicas for the external demand, or None if the service has a queue whose length is unknown."""
+    jobs_per_pod = ctx.policy.replicas.external_target
+    if jobs_per_pod is not None:
+        jobs = queue.demand(ctx)
+        return None if jobs is None else replicas_for(jobs, jobs_per_pod, minimum=0)
+    standby = sleep.standby(ctx)
+    if standby.request:
+        return replicas_for(standby.held_runs, planned_runs(ctx, ctx.current.workers))
+    background_slots = background.runs(ctx) * (1.0 + background.HEADROOM)
+    return replicas_for(background_slots, background_runs_per_pod(ctx), minimum=0)
+
+
+def explain_external(ctx: DecisionContext, replicas: int) -> Need:
+    """Explain the result of `external_replicas`."""
+    standby = sleep.standby(ctx)
+    if standby.request:
+        why = f"{standby.request} woke the service"
+        if standby.held_runs > 1:
+            why += f", and {standby.held_runs} runs wait"
+        return Need(replicas, Reason.WAKING, why)
+
+    jobs_per_pod = ctx.policy.replicas.external_target
+    replicas_text = counted(replicas, "replica")
+    if jobs_per_pod is None and replicas:
+        runs_text = counted(round(background.runs(ctx)), "background run")
+        why = f"{runs_text} and headroom need {replicas_text} at {background_runs_per_pod(ctx)} per replica"
+        return Need(replicas, Reason.BACKGROUND_RUNS, why)
+    why = f"{queue.explain_demand(ctx)} needs {replicas_text} at {jobs_per_pod or 0:g} per replica"
+    return Need(replicas, Reason.EXTERNAL_DEMAND, why)
+
+
+def objective_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that the objectives for latency, errors and memory need, or 0."""
+    replicas = max(experiment.replicas(ctx), crowding.memory_replicas(ctx))
+    return min(replicas, REPLICA_COUNT_BOUND)
+
+
+def explain_objective(ctx: DecisionContext, replicas: int) -> Need:
+    """Explain the result of `objective_replicas`."""
+    replicas_text = counted(replicas, "replica")
+    is_for_memory = experiment.replicas(ctx) < replicas
+    if is_for_memory:
+        why = f"no worker limit protects a pod, so the memory of the runs needs {replicas_text}"
+        return Need(replicas, Reason.MEMORY_LIMITED, why)
+
+    objective = ctx.state.experiment.objective
+    attempt = ctx.state.experiment.attempt
+    if attempt is None:
+        why = f"the {objective} objective needs {replicas_text} at this load"
+    elif attempt.adds:
+        why = f"the {objective} objective was missed, so the operator tests {replicas_text}"
+    else:
+        why = f"the operator tests whether the {objective} objective needs more than {replicas_text}"
+    reason = Reason.LATENCY_OBJECTIVE if objective is Objective.LATENCY else Reason.ERROR_OBJECTIVE
+    return Need(replicas, reason, why)
+
+
+def unknown_capacity_replicas(ctx: DecisionContext) -> int:
+    """Return the replicas that keep the load per pod near what pods have been seen to serve, or 0."""
+    replicas = max(peak.replicas(ctx), steps.replicas_for_growth(ctx))
+    return min(replicas, REPLICA_COUNT_BOUND)
+
+
+def explain_unknown_capacity(ctx: DecisionContext, replicas: int) -> Need:
+    """Explain the result of `unknown_capacity_replicas`."""
+    replicas_text = counted(replicas, "replica")
+    is_for_growth = peak.replicas(ctx) < replicas
+    if is_for_growth:
+        why = f"with fewer than {replicas_text}, each would get far more load than a pod has served so far"
+    else:
+        peak_text = counted(round(ctx.state.peak.runs), "concurrent run")
+        why = (
+            f"pods have shown room for only {peak_text}, "
+            f"so the load needs {replicas_text} with a mean of {peak.planned_runs(ctx):.1f} each"
+        )
+    return Need(replicas, Reason.DEMAND, why)
+
+
+def explain_pile_up(replicas: int) -> Need:
+    """Explain the result of `bottleneck.pile_up_replicas`."""
+    why = f"runs take far longer than usual, so the operator tests whether {counted(replicas, 'replica')} help"
+    return Need(replicas, Reason.DEMAND, why)

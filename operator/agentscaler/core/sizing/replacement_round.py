@@ -1,0 +1,244 @@
+"""One round of the replacement of leaking pods.
+
+A round has four steps:
+
+1. Choose the old pods.
+2. Add one replica for each of them.
+3. When all pods are ready, remove those replicas again, and name the old pods as the ones to go.
+4. Wait until the old pods have drained.
+
+The state does not say which step is next. That follows from the live pods, so a restarted operator resumes the round.
+
+Example: three pods have time left for 1.5, 1.8 and 2 rounds. One pod per round would be too slow for the third, so the
+first round replaces two.
+"""
+
+from __future__ import annotations
+
+from math import ceil
+from typing import NamedTuple
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.memory.leak import is_near_ceiling, lookback_seconds, rounds_left
+from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.leak import Leak, PodMemory, Replacement
+from agentscaler.core.model.observation import RATE_SECONDS
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.proposal import Proposal
+
+MIN_OWN_GROWTH = 0.3
+"""The share of the leak's predicted growth that a pod's own memory must show before the pod is replaced.
+
+It spares a pod that is large but no longer grows. It is well below 1, because pods leak at different rates.
+"""
+RECOVERED_SHARE = 0.7
+"""The share of its earlier memory below which a pod has recovered, which cancels the round.
+
+A restart of the container has that effect. A share closer to 1 would cancel rounds for ordinary variation.
+"""
+
+
+class Progress(NamedTuple):
+    """What one decision does about the replacement."""
+
+    replacement: Replacement | None
+    """The round that is in progress afterwards, if any."""
+    proposal: Proposal
+
+
+class _Candidate(NamedTuple):
+    """A leaking pod. Candidates sort by urgency."""
+
+    rounds_left: float
+    """How many rounds in a row can end before the pod must be gone."""
+    name: str
+    held_bytes: float
+
+
+def is_blocked(ctx: DecisionContext) -> bool:
+    """Return whether requested pods do not start."""
+    return ctx.target.cannot_create_pods or late_pod(ctx) is not None
+
+
+def is_service_known(ctx: DecisionContext) -> bool:
+    """Return whether the metrics are complete, the workload could be read, and no rollout is changing its pods."""
+    return ctx.knowledge is Knowledge.KNOWN and not ctx.target.remembered and not ctx.target.rolling_out
+
+
+def begin_round(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Replacement | None:
+    """Choose the old pods of a new round. Return None if no pod is due yet, or if no round can begin now."""
+    pods = ctx.target.pod_memory
+    if pods is None or not is_service_known(ctx) or late_pod(ctx):
+        return None
+    proposed_replicas = proposal.settings.replicas
+    free_replicas = ctx.policy.replicas.max - proposed_replicas
+    if proposed_replicas <= 0 or free_replicas <= 0:
+        return None
+
+    candidates = _candidates(ctx, leak, pods)
+    pods_per_round = _pods_per_round(candidates)
+    if not pods_per_round:
+        return None
+    first, *others = candidates[: min(pods_per_round, free_replicas)]
+    return Replacement(first.name, first.held_bytes, proposed_replicas, others=tuple(pod.name for pod in others))
+
+
+def _candidates(ctx: DecisionContext, leak: Leak, pods: tuple[PodMemory, ...]) -> list[_Candidate]:
+    """Return the serving pods that have grown as the leak predicts or can grow no more, the most urgent first."""
+    min_growth_bytes = MIN_OWN_GROWTH * leak.bytes_per_second * lookback_seconds(leak)
+    candidates = []
+    for pod in pods:
+        is_serving = pod.ready and not pod.terminating
+        if pod.name == leak.kept_pod or not is_serving or not pod.held_bytes:
+            continue
+        has_grown = pod.earlier_bytes is not None and pod.held_bytes - pod.earlier_bytes >= min_growth_bytes
+        if has_grown or is_near_ceiling(ctx, leak, pod.held_bytes):
+            candidates.append(_Candidate(rounds_left(ctx, leak, pod.held_bytes), pod.name, pod.held_bytes))
+    return sorted(candidates)
+
+
+def _pods_per_round(candidates: list[_Candidate]) -> int:
+    """Return the fewest pods to replace at once with which every pod is gone in time, or 0 if all can still wait."""
+    pods_per_round = 0
+    for position, candidate in enumerate(candidates, start=1):
+        # With one pod per round, this pod would be gone after `position` rounds.
+        is_due = candidate.rounds_left <= position
+        if is_due:
+            whole_rounds = ceil(max(candidate.rounds_left, 1))
+            pods_per_round = max(pods_per_round, ceil(position / whole_rounds))
+    return pods_per_round
+
+
+def continue_round(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Progress:
+    """Find the step that the round has reached, and take it. End the round if it is complete or has lost its point."""
+    pods = ctx.target.pod_memory
+    if pods is None:
+        return Progress(replacement, hold_new_pods(ctx, replacement, proposal))
+    pods_by_name = {pod.name: pod for pod in pods}
+    old_pods = [pods_by_name[name] for name in (replacement.pod, *replacement.others) if name in pods_by_name]
+    if any(pod.terminating for pod in old_pods):
+        return Progress(_wait_for_drain(ctx, replacement), proposal)
+
+    first_pod = pods_by_name.get(replacement.pod)
+    if first_pod is None or _has_recovered(first_pod, replacement):
+        return Progress(None, proposal)
+    final_replicas = _replicas_after_round(ctx, replacement, proposal)
+    if final_replicas >= ctx.policy.replicas.max:  # No replica is left for a new pod.
+        return Progress(None, proposal)
+    return _add_or_drain(ctx, replace(replacement, replicas=final_replicas), proposal, pods, old_pods)
+
+
+def _wait_for_drain(ctx: DecisionContext, replacement: Replacement) -> Replacement | None:
+    """Keep the round open while an old pod drains, so that the next round waits for it.
+
+    A pod whose node is lost stays Terminating, so the wait ends soon after the grace period.
+    """
+    draining_since = replacement.draining_since or ctx.now
+    is_stuck = ctx.now - draining_since > ctx.target.grace_seconds + RATE_SECONDS
+    return None if is_stuck else replace(replacement, draining_since=draining_since)
+
+
+def _has_recovered(pod: PodMemory, replacement: Replacement) -> bool:
+    """Return whether the pod is known to hold far less memory than when the round began."""
+    return 0 < (pod.held_bytes or 0) < RECOVERED_SHARE * replacement.held_bytes
+
+
+def _replicas_after_round(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> int:
+    """Return the count without the old pods. It rises if the load has come to need the added pods as well."""
+    bounds = ctx.policy.replicas
+    proposed_replicas = proposal.settings.replicas
+    is_scale_out = proposed_replicas > ctx.target.replicas
+    if is_scale_out:
+        for_load = proposed_replicas
+    else:
+        # Even if the load needs the maximum, an old pod still has to go.
+        highest_count = bounds.max - 1
+        for_load = min(proposed_replicas, proposal.needed or 0, highest_count)
+    return max(replacement.replicas, bounds.min, for_load)
+
+
+def _add_or_drain(
+    ctx: DecisionContext,
+    replacement: Replacement,
+    proposal: Proposal,
+    pods: tuple[PodMemory, ...],
+    old_pods: list[PodMemory],
+) -> Progress:
+    """Add the new pods if they are missing, drain the old ones if all others are ready, and otherwise wait."""
+    current = ctx.target.replicas
+    final_replicas = replacement.replicas
+    staying_pods = [pod for pod in pods if not pod.terminating]
+    # An old pod counts even if it is not ready, because it is the one to be removed.
+    ready_pods = sum(pod.ready or pod in old_pods for pod in staying_pods)
+
+    # If only some of the new pods start, as many old ones go. The others wait for the next round.
+    have_only_some_started = is_blocked(ctx) and final_replicas < ready_pods < current
+    reachable_replicas = ready_pods if have_only_some_started else ctx.policy.replicas.max
+    old_pods = old_pods[: reachable_replicas - final_replicas]
+    replacement = replace(replacement, others=tuple(pod.name for pod in old_pods[1:]))
+    replicas_with_new_pods = final_replicas + len(old_pods)
+
+    is_scale_in_pending = len(staying_pods) > current  # The ReplicaSet has not carried out the last scale-in yet.
+    is_memory_known = old_pods[0].held_bytes is not None
+    if is_service_known(ctx) and is_memory_known and not is_scale_in_pending:
+        can_add_missing_pods = current < replicas_with_new_pods and not is_blocked(ctx)
+        if can_add_missing_pods or have_only_some_started:
+            pronoun = "their" if replacement.others else "its"
+            why = f"{_describe_leak(replacement)}, so {pronoun} replacement starts"
+            return Progress(replacement, override_replicas(proposal, replicas_with_new_pods, why))
+        # All pods must be ready, because Kubernetes would remove a pod that is not ready instead of an old one.
+        are_new_pods_ready = ready_pods == current and current > final_replicas
+        is_scale_in_held = ctx.target.workers_pending or ctx.target.pod_runs_unknown
+        if are_new_pods_ready and not is_scale_in_held:
+            return _drain_added_replicas(ctx, replacement, proposal)
+    return Progress(replacement, hold_new_pods(ctx, replacement, proposal))
+
+
+def _drain_added_replicas(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Progress:
+    """Drain one old pod for each replica that has been added."""
+    added_replicas = ctx.target.replicas - replacement.replicas
+    replacement = replace(replacement, others=replacement.others[: added_replicas - 1])
+    leaving_pods = 1 + len(replacement.others)
+    return drain_old_pods(replacement, proposal, ctx.target.replicas - leaving_pods)
+
+
+def drain_old_pods(replacement: Replacement, proposal: Proposal, replicas: int) -> Progress:
+    """Scale in to `replicas`, and name the old pods as those to remove."""
+    subject = "they are" if replacement.others else "it is"
+    why = f"{_describe_leak(replacement)} and the other pods are ready, so {subject} drained"
+    proposal = override_replicas(proposal, replicas, why)
+    return Progress(replacement, replace(proposal, leaving_pod=replacement.pod))
+
+
+def hold_new_pods(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Proposal:
+    """Keep an ordinary scale-in from removing the new pods, which the load does not need."""
+    replicas_with_new_pods = replacement.replicas + 1 + len(replacement.others)
+    minimum = min(ctx.target.replicas, replicas_with_new_pods, ctx.policy.replicas.max)
+    if proposal.settings.replicas >= minimum:
+        return proposal
+    verb = "are" if replacement.others else "is"
+    return override_replicas(proposal, minimum, f"{_describe_leak(replacement)} and {verb} being replaced")
+
+
+def _describe_leak(replacement: Replacement) -> str:
+    """Return the clause with which the messages of a round begin."""
+    if replacement.others:
+        return f"pod {replacement.pod} and {len(replacement.others)} more leak memory"
+    return f"pod {replacement.pod} leaks memory"
+
+
+def override_replicas(proposal: Proposal, replicas: int, why: str) -> Proposal:
+    """Set the replicas, and drop their earlier steps and binding limits, which no longer explain the count."""
+    settings = proposal.settings
+    first_step = next((step for step in proposal.steps if step.knob is SettingName.REPLICAS), None)
+    if first_step is not None and isinstance(first_step.before, int):
+        settings = replace(settings, replicas=first_step.before)
+    without_replica_steps = replace(
+        proposal,
+        settings=settings,
+        steps=tuple(step for step in proposal.steps if step.knob is not SettingName.REPLICAS),
+        binding_limits=tuple(limit for limit in proposal.binding_limits if limit.knob is not SettingName.REPLICAS),
+    )
+    return without_replica_steps.set("replace-leaking-pod", SettingName.REPLICAS, replicas, Reason.MEMORY_LEAK, why)

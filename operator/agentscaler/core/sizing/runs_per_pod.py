@@ -1,0 +1,86 @@
+"""How many concurrent runs may the operator count on in one pod?
+
+There are three answers, and each is at most the one before it:
+
+- `effective_workers` make progress in a full pod. They size the replicas for the load of the moment.
+- `sustained_workers` leave out the additional workers that a pod gets only during a burst.
+- `planned_runs` also leave memory for an occasional large run. They size the replicas for a load that lasts.
+
+Example: a burst has raised the workers to 100, and no concurrency ceiling is known. All 100 are effective, and the
+usual maximum of 64 are sustained. If only 40 runs leave memory for a large one, a pod is planned for 40.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, ceiling, trusted_runs
+from agentscaler.core.estimators.memory.fit import fit_with_outlier
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.values import last_result
+
+
+def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the runs that make progress in a full pod: its workers, up to the concurrency ceiling."""
+    workers_in_pods = _workers_in_pods(ctx, workers)
+    return min(workers_in_pods, ceiling(ctx) or workers_in_pods)
+
+
+def sustained_workers(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the effective workers without those that were added for a burst.
+
+    Those workers end with the burst. Pods that were removed because of them would be needed again at once.
+    """
+    effective = effective_workers(ctx, workers)
+    policy = ctx.policy.workers
+    if policy.mode is Mode.AUTO:
+        return min(effective, policy.usual_max)
+    return effective
+
+
+@last_result
+def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the runs per pod that a sustained load is sized for: the workers, or fewer if that may be unsafe."""
+    policy = ctx.policy.workers
+    runs = sustained_workers(ctx, workers)
+    if not ctx.state.capacity.counted:
+        # With cohort counters, `exploration.trusted_replicas` keeps the pods within the trusted runs instead.
+        runs = min(runs, trusted_runs(ctx))
+    if policy.mode is not Mode.AUTO:
+        return runs
+    runs_beside_large_run = fit_with_outlier(ctx)
+    if runs_beside_large_run is None:
+        return runs
+    # That estimate rests on a single pod, so it never plans for less than `workers.initial`. OOM kills show whether
+    # that value is too high.
+    return min(runs, max(runs_beside_large_run, policy.initial or DEFAULT_WORKERS, policy.min))
+
+
+def background_runs_per_pod(ctx: DecisionContext) -> int:
+    """Return the background runs that one pod is sized for. The tuned workers do not limit such runs."""
+    policy = ctx.policy.workers
+    return max(min(policy.initial or DEFAULT_WORKERS, policy.max), 1)
+
+
+def _workers_in_pods(ctx: DecisionContext, workers: int | None) -> int:
+    """Return the workers that the pods have. An increase counts only once the pods report it."""
+    proposed = workers if _counts_on_proposed_workers(ctx) else None
+    expected = proposed or ctx.applied_workers or ctx.policy.workers.initial or _assumed_workers(ctx)
+    reported = ctx.value(SignalName.WORKER_LIMIT)
+    return max(min(expected, int(reported or expected)), 1)
+
+
+def _counts_on_proposed_workers(ctx: DecisionContext) -> bool:
+    """Return whether the replicas are sized for the proposed workers.
+
+    Replicas that are applied must not rely on workers that are only recommended.
+    """
+    mode = ctx.policy.workers.mode
+    if mode is Mode.RECOMMEND:
+        return ctx.policy.replicas.mode is not Mode.AUTO
+    return mode is not Mode.OFF
+
+
+def _assumed_workers(ctx: DecisionContext) -> int:
+    """Return the workers of a pod for which neither the user nor the pod states a limit."""
+    return trusted_runs(ctx) if ctx.has_unknown_capacity else DEFAULT_WORKERS

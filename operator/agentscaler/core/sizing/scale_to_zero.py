@@ -1,0 +1,62 @@
+"""When may the last pod be removed?
+
+Three things allow a minimum of zero replicas: sleep, in which a standby holds new requests, a broker's queue that holds
+new jobs, and a schedule. `replicas` asks this module only if the minimum is zero and there is no external demand.
+
+Invariant: pods whose load is unknown or only partly known never count as idle. If the queue is only partly known, the
+guard `missing_data` keeps the pods.
+"""
+
+from __future__ import annotations
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.proposal import Proposal
+from agentscaler.core.sizing.stabilization import limits_for_queue
+
+
+def needs_no_pods(ctx: DecisionContext) -> bool:
+    """Return whether a service without external demand has nothing to do."""
+    if ctx.policy.replicas.sleep is not None:
+        return sleep.needs_no_pods(ctx)
+    return ctx.current.replicas == 0 or _are_pods_idle(ctx)
+
+
+def propose_zero_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
+    """Propose no replicas, with the stabilization limits that may still delay the scale-in."""
+    sleep_policy = ctx.policy.replicas.sleep
+    if sleep_policy is not None:  # The idle time has already passed, so no window applies.
+        why = f"the service was unused for {sleep_policy.idle_seconds} s"
+        return replace(proposal, needed=0).set("rest", SettingName.REPLICAS, 0, Reason.IDLE, why)
+
+    limits = tuple(limits_for_queue(ctx, need=0)) if _waits_for_stabilization_window(ctx) else ()
+    proposal = replace(proposal, needed=0, limits=limits)
+    if queue.idles(ctx):
+        return proposal.set("rest", SettingName.REPLICAS, 0, Reason.IDLE, "the queue is empty")
+    why = "the service is idle, and a schedule allows zero replicas"
+    return proposal.set("rest", SettingName.REPLICAS, 0, Reason.SCHEDULED, why)
+
+
+def _are_pods_idle(ctx: DecisionContext) -> bool:
+    """Return whether the pods have no runs, and have completed none recently."""
+    work = ctx.work
+    if work is None:
+        # If the queue is the only source of demand, the empty queue is all the evidence that there can be.
+        return ctx.knowledge is Knowledge.EXTERNAL
+    if not work.certain or work.load:
+        return False
+    if _waits_for_stabilization_window(ctx):
+        return not ctx.amount(SignalName.REQUEST_RATE_60)  # Short runs can start and end between two scrapes.
+    return ctx.value(SignalName.REQUEST_RATE_600) == 0
+
+
+def _waits_for_stabilization_window(ctx: DecisionContext) -> bool:
+    """Return whether the last pod stays for the scale-in window, instead of ten minutes after the last completed run.
+
+    That applies to queue workers, and to pods that do not count their completed runs.
+    """
+    return queue.idles(ctx) or ctx.knowledge is Knowledge.EXTERNAL or ctx.has_only_gauge

@@ -1,0 +1,219 @@
+"""How much of a change in the needed replicas should the service follow now?
+
+As in an HPA, a scale-in stops at the highest need of a *stabilization window*, and a change within a *tolerance* is
+skipped. If the user sets `behavior`, its windows and tolerances apply. Otherwise the operator chooses them: a scale-out
+has neither, and a scale-in also leaves a second standard deviation of headroom. `history` records the past needs.
+
+The results are limits of low priority, so that `explain` can name them and every guard overrides them.
+
+Example: 20 pods are planned for 8 runs each, and the load has fallen to 40 short runs. Two minutes ago it needed 113
+slots, or 15 pods. The window of 3 minutes keeps those, and sqrt(113) = 11 more slots make it 16 pods.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator
+from math import inf
+from operator import attrgetter
+from typing import NamedTuple
+
+from agentscaler.core.constraints.behavior import HPA_TOLERANCE
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.estimators.own_metrics import steps
+from agentscaler.core.estimators.slo import experiment
+from agentscaler.core.estimators.slo.objectives import caution
+from agentscaler.core.estimators.startup import starting_pods
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.state import RECENT_SECONDS, Sample, Work
+from agentscaler.core.sizing.headroom import with_spare_slots
+from agentscaler.core.sizing.proposal import ROUNDING_ERROR, replicas_for
+from agentscaler.core.sizing.runs_per_pod import planned_runs
+
+SCALE_IN_WINDOW_SECONDS = 180.0
+"""The scale-in window of a new service, in seconds. Late runs lengthen it, and their absence shortens it.
+
+A burst that returns within the window still finds its pods. A longer window keeps more idle pods.
+"""
+MIN_WINDOW_STARTUPS = 4.0
+"""The shortest scale-in window, in pod startup times. Pods that start slowly take long to get back, so they stay."""
+TOLERANCE_PER_CHANGE = 0.05
+"""The share of the replicas that each change of the last half hour adds to the scale-in tolerance.
+
+A service whose count has changed often thus skips small scale-ins. That trades a few pods for fewer changes.
+"""
+MAX_TOLERANCE = 0.25
+"""The highest scale-in tolerance, as a share of the replicas. It bounds the idle pods that frequent changes cost."""
+_LONGEST_RUN_QUANTILE = 0.99
+"""The quantile of the run durations that stands for the longest run. Single outliers do not lengthen the window."""
+_LONGEST_RUN_MEANS = 5.0
+"""The longest run, in mean run times, if the histogram does not show it. 99 % of exponential durations are shorter."""
+
+_sample_time = attrgetter("at")
+_sample_value = attrgetter("value")
+
+
+class Windows(NamedTuple):
+    """The stabilization windows of both directions."""
+
+    scale_in_seconds: float
+    scale_out_seconds: float
+
+
+def limits_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Limit]:
+    """Yield the limits that keep the count from following every change in the load of the pods."""
+    current = ctx.current.replicas
+    windows = stabilization_windows(ctx)
+    highest_need = _highest_need(ctx, need, runs_per_pod, windows.scale_in_seconds)
+    window_allows_scale_in = highest_need < current
+
+    if window_allows_scale_in and not work.surge:
+        stabilized = highest_need
+    else:
+        lowest_slots = min(map(_sample_value, slots_within(ctx, windows.scale_out_seconds)), default=inf)
+        lowest_need = min(need, replicas_for(lowest_slots, runs_per_pod))
+        stabilized = max(lowest_need, current)
+    if stabilized != need:
+        # While runs are queued, the pods that were requested for them stay even beyond the window.
+        cause = Cause.WAITING_RUNS if window_allows_scale_in and work.surge else Cause.RECENT_WORK
+        yield _window_limit(ctx, cause, need, stabilized, windows)
+
+    if stabilized < current:
+        with_headroom = replicas_to_keep(ctx, windows.scale_in_seconds, runs_per_pod)
+        if with_headroom > stabilized:
+            stabilized = with_headroom
+            yield Limit(Cause.SPARE_SLOTS, min=stabilized)
+    if _is_within_tolerance(ctx, stabilized):
+        yield Limit(Cause.SMALL_CHANGE, min=current, max=current)
+    yield from _limit_for_pending_pods(ctx, work, need, runs_per_pod)
+
+
+def limits_for_queue(ctx: DecisionContext, need: int) -> Iterator[Limit]:
+    """Yield the limits for a need that has no headroom, such as that of a broker's queue."""
+    current = ctx.current.replicas
+    if not current:  # A service without pods starts at once.
+        return
+    windows = stabilization_windows(ctx)
+    runs_per_pod = planned_runs(ctx, ctx.current.workers)
+    if need < current:
+        stabilized = min(_highest_need(ctx, need, runs_per_pod, windows.scale_in_seconds), current)
+    else:
+        recent_slots = slots_within(ctx, windows.scale_out_seconds)
+        recent_needs = [replicas_for(sample.value, runs_per_pod, minimum=0) for sample in recent_slots]
+        stabilized = max(min([need, *recent_needs]), current)
+    if stabilized != need:
+        yield _window_limit(ctx, Cause.RECENT_WORK, need, stabilized, windows)
+    if stabilized and _is_within_tolerance(ctx, stabilized):  # No tolerance prevents a scale-in to zero.
+        yield Limit(Cause.SMALL_CHANGE, min=current, max=current)
+
+
+def stabilization_windows(ctx: DecisionContext) -> Windows:
+    """Return the windows of `behavior`, or else those that the operator chooses."""
+    behavior = ctx.policy.replicas.behavior
+    invisible_seconds = _invisible_run_seconds(ctx)
+    if behavior is not None:
+        return Windows(
+            scale_in_seconds=max(behavior.scale_down.stabilization_window_seconds, invisible_seconds),
+            scale_out_seconds=behavior.scale_up.stabilization_window_seconds,
+        )
+    # One burst with late runs does not show that bursts return, so the window grows only with further episodes.
+    lateness_factor = min(caution(ctx), max(ctx.state.lateness.episodes, 1.0))
+    seconds_for_bursts = min(SCALE_IN_WINDOW_SECONDS * lateness_factor, RECENT_SECONDS)
+    seconds_for_startup = MIN_WINDOW_STARTUPS * ctx.state.startup.seconds
+    return Windows(
+        scale_in_seconds=max(seconds_for_bursts, seconds_for_startup, invisible_seconds),
+        scale_out_seconds=0.0,
+    )
+
+
+def slots_within(ctx: DecisionContext, seconds: float) -> tuple[Sample, ...]:
+    """Return the recorded slots that were needed at any time in the last `seconds`, oldest first."""
+    if not seconds:
+        return ()
+    first_inside = bisect_right(ctx.state.peaks, ctx.now - seconds, key=_sample_time)
+    # A sample applies until the next one, so the last sample before the window reaches into it.
+    return ctx.state.peaks[max(first_inside - 1, 0) :]
+
+
+def replicas_to_keep(ctx: DecisionContext, seconds: float, runs_per_pod: int) -> int:
+    """Return how many of the current replicas the highest load of the last `seconds` keeps."""
+    slots = _highest_slots(ctx, seconds)
+    if ctx.policy.replicas.behavior is None:
+        slots = with_spare_slots(ctx, slots)  # The recorded slots include one standard deviation. This is the second.
+    return min(replicas_for(slots, runs_per_pod), ctx.current.replicas)
+
+
+def _highest_slots(ctx: DecisionContext, seconds: float) -> float:
+    """Return the most slots that the load needed in the last `seconds`."""
+    highest: float = max(map(_sample_value, slots_within(ctx, seconds)), default=0.0)
+    return highest
+
+
+def _highest_need(ctx: DecisionContext, need: int, runs_per_pod: int, seconds: float) -> int:
+    """Return the most replicas that were needed in the last `seconds`, and at least `need`."""
+    for_slots = replicas_for(_highest_slots(ctx, seconds), runs_per_pod, minimum=0)
+    counted_in_pods = (int(sample.value) for sample in ctx.state.needs if ctx.now - sample.at < seconds)
+    return max(need, for_slots, *counted_in_pods)
+
+
+def _window_limit(ctx: DecisionContext, cause: Cause, need: int, stabilized: int, windows: Windows) -> Limit:
+    """Return the limit that fixes the count at `stabilized`. Its message names the window that applies."""
+    seconds = windows.scale_in_seconds if need < ctx.current.replicas else windows.scale_out_seconds
+    return Limit(cause, min=stabilized, max=stabilized, numbers={"seconds": seconds})
+
+
+def _limit_for_pending_pods(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Limit]:
+    """Drop unschedulable pods that the last minute did not need.
+
+    The window keeps pods for the next burst, but a pod without a node could not serve that burst.
+    """
+    if work.surge or ctx.policy.replicas.behavior is not None:
+        return
+    pending_pods = sum(pod.problem.startswith("Unschedulable") for pod in starting_pods(ctx))
+    if pending_pods:
+        recent_need = _highest_need(ctx, need, runs_per_pod, RATE_SECONDS)
+        yield Limit(Cause.PENDING_PODS, max=max(ctx.current.replicas - pending_pods, recent_need))
+
+
+def _is_within_tolerance(ctx: DecisionContext, replicas: int) -> bool:
+    """Return whether this count differs from the current one, but by so little that the change is skipped."""
+    current = ctx.current.replicas
+    if replicas == current:
+        return False
+    tolerance = _tolerance(ctx, is_scale_out=replicas > current)
+    return abs(replicas - current) <= tolerance * current + ROUNDING_ERROR
+
+
+def _tolerance(ctx: DecisionContext, *, is_scale_out: bool) -> float:
+    """Return the share of the replicas up to which a change is skipped."""
+    behavior = ctx.policy.replicas.behavior
+    if behavior is not None:
+        rules = behavior.scale_up if is_scale_out else behavior.scale_down
+        return HPA_TOLERANCE if rules.tolerance is None else rules.tolerance
+    if is_scale_out:
+        return 0.0
+    # These scale-ins are small on purpose, and each has waited for the result of the previous one.
+    is_planned_step = experiment.removes_pods(ctx) or steps.may_step(ctx)
+    if is_planned_step:
+        return 0.0
+    return min(TOLERANCE_PER_CHANGE * len(ctx.state.changes), MAX_TOLERANCE)
+
+
+def _invisible_run_seconds(ctx: DecisionContext) -> float:
+    """Return for how long a run can be in progress without showing in the load. The scale-in window covers that time.
+
+    It is 0 if the pods export their runs in flight. Otherwise the load is derived from the runs that have ended.
+    """
+    if not ctx.observation.signal(SignalName.IN_FLIGHT).derived:
+        return 0.0
+    return min(_longest_run_seconds(ctx) + RATE_SECONDS, 2.0 * RECENT_SECONDS)
+
+
+def _longest_run_seconds(ctx: DecisionContext) -> float:
+    """Return a duration that almost no run exceeds: from the histogram, else from the mean, else a long default."""
+    for upper_bound, cumulative_share in ctx.observation.service_buckets:
+        if cumulative_share >= _LONGEST_RUN_QUANTILE and upper_bound < inf:
+            return upper_bound
+    return _LONGEST_RUN_MEANS * ctx.amount(SignalName.SERVICE_TIME) or RECENT_SECONDS
