@@ -95,7 +95,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation("the reserve", {"sizing.headroom.RESERVE": 0.0}, _LOADS),
         Ablation("headroom", {"sizing.headroom.SPARE_DEVIATIONS": 0.0}, _LOADS),
         Ablation("less headroom for long runs", {"sizing.headroom.turnover": Returns(1.0)}, (x.TASKS_8,)),
-        Ablation("learning from late runs", {"estimators.slo.objectives.PRIOR_SECONDS": NEVER}, (x.MLARGE_8,)),
+        Ablation("learning from late runs", {"estimators.slo.lateness.PRIOR_SECONDS": NEVER}, (x.MLARGE_8,)),
         Ablation("scale-out ahead of a rising load", {"sizing.headroom.MAX_RISE": 0.0}, (x.BURSTY,)),
         Ablation("scale-out for a surge", {"estimators.demand.load.SURGE_GROWTH": 0.0}, (x.RAMP, x.WAVES_8)),
         Ablation(

@@ -1,56 +1,112 @@
-"""The health of the model provider, and whether its failures distort the measured load."""
+"""Is the model provider failing, and do its failures distort the measured load?
+
+During an outage, the runs in flight no longer show the demand. Runs that fail at once make the load look too low. Runs
+that hang, retry or wait for an open circuit breaker make it look too high. Sizing must follow neither.
+
+Invariant: only the provider's calls and the circuit breakers show an outage. Failed runs alone do not, because they may
+be timeouts of an overloaded agent. Missing metrics do not show a recovery.
+
+For example, 2 of 10 calls per second begin to fail. That is above 5 %, so the load counts as distorted. If it goes on
+for 15 minutes, it has become the normal state, and the load counts again. If 6 of the 10 calls fail, the load stays
+distorted however long that lasts.
+"""
 
 from __future__ import annotations
+
+from typing import NamedTuple
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, Health, SignalName
 from agentscaler.core.model.state import RECENT_SECONDS, ControllerState
 from agentscaler.core.model.values import replace
 
-DEGRADED_SHARE, DOWN_SHARE = 0.05, 0.5
-"""Shares of failed calls. From the first, the measured load is unreliable. From the second, it stays so however long
-the failures last."""
-MIN_CALLS, MIN_FAILURES = 10, 3
-"""Fewer calls, or fewer failures per minute, are no evidence of an outage. The first is also the breaker's minimum
-number of calls, which is low enough for its window to fill at an agent's call rate."""
+DEGRADED_SHARE = 0.05
+"""From this share of failed or throttled calls, the provider counts as degraded. A healthy one fails a few, too."""
+
+DOWN_SHARE = 0.5
+"""From this share of failed or throttled calls, the provider counts as down. That never becomes the normal state."""
+
+MIN_CALLS = 10
+"""The fewest calls that are evidence of an outage.
+
+It is also the circuit breaker's minimum number of calls, which is low enough to be reached at an agent's call rate.
+"""
+
+MIN_FAILURES_PER_MINUTE = 3
+"""Fewer failed calls are no evidence of an outage, although they can be a large share of a quiet service's calls."""
+
+EXTRAPOLATION_TOLERANCE = 0.9
+"""A rate counts from this share of its threshold. Prometheus extrapolates, and can fall just short of a whole count."""
+
 REJECTED_SHARE = 0.25
-"""Share of runs that open breakers must reject to indicate a provider outage, so that the breaker of one pod does not
-change those of all others."""
+"""The share of runs that open breakers have to reject to show an outage. With a lower one, the breaker of a single pod
+would change the settings of all others."""
+
 WAITING_SHARE = 0.1
-"""Share of the time in which gates must hold runs back for a provider, so that their queue does not count as load."""
-PARTIAL_SHARE, LENIENT_PARTIAL_SHARE = 0.4, 0.6
-"""Shares of failed calls below which an outage is partial. The second applies to a breaker at its highest threshold,
-which stays closed when half of the calls fail, so that the runs still need pods."""
-OPEN = 2
-"""The value of `agent_breaker_state` for an open breaker."""
-_FAILURES = (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE)
-_REJECTIONS = (SignalName.UPSTREAM_429_RATE, SignalName.BREAKER_STATE, SignalName.REJECTED_BREAKER_RATE)
-_OUTAGE_SIGNALS = (*_FAILURES, *_REJECTIONS, SignalName.UPSTREAM_CALL_RATE, SignalName.ERROR_RATIO)
+"""If gates hold runs back for the provider for this share of the time, their queues no longer count as load."""
+
+PARTIAL_OUTAGE_SHARE = 0.4
+"""An outage is partial below this share of failed calls. That is below the usual breaker threshold of 50 %."""
+
+LENIENT_PARTIAL_OUTAGE_SHARE = 0.6
+"""The same share for a breaker at its highest threshold. Such a breaker stays closed when half of the calls fail, so
+the runs still need pods."""
+
+BREAKER_OPEN = 2
+"""The value of the metric `agent_breaker_state` for an open breaker. It is 0 if closed, and 1 if half-open."""
+
+_FAILURE_SIGNALS = (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE)
+"""The rates that add up to the failed calls. Responses with HTTP 429 are counted separately."""
+
+_OUTAGE_SIGNALS = (
+    *_FAILURE_SIGNALS,
+    SignalName.UPSTREAM_429_RATE,
+    SignalName.BREAKER_STATE,
+    SignalName.REJECTED_BREAKER_RATE,
+    SignalName.UPSTREAM_CALL_RATE,
+    SignalName.ERROR_RATIO,
+)
+"""The signals in which an outage can show."""
 
 
-def failure_shares(ctx: DecisionContext) -> tuple[float, float]:
-    """Return the shares of the last minute's calls that failed and that got HTTP 429. Very few calls count as 0."""
-    failing, throttled = sum(map(ctx.amount, _FAILURES)), ctx.amount(SignalName.UPSTREAM_429_RATE)
-    # Without a call counter, the run rate is a lower bound, because each run makes at least one call.
-    calls = max(ctx.amount(SignalName.UPSTREAM_CALL_RATE), ctx.amount(SignalName.REQUEST_RATE_60), failing + throttled)
-    min_rate = 0.9 * MIN_FAILURES / RATE_SECONDS  # rates are extrapolated, and can fall just short of a whole count
-    return failing / calls if failing >= min_rate else 0.0, throttled / calls if throttled >= min_rate else 0.0
+class _CallShares(NamedTuple):
+    """The shares of the last minute's calls that the provider did not serve."""
+
+    failed: float
+    """The calls that got a 5xx response or timed out."""
+    throttled: float
+    """The calls that got HTTP 429."""
 
 
 def watch_provider(ctx: DecisionContext) -> ControllerState:
-    """Track since when calls have failed or breakers have rejected many runs. Missing metrics are not a recovery.
+    """Track since when the provider has been failing or healthy, and when a call to it last completed."""
+    state = ctx.state
+    is_health_known = (
+        ctx.value(SignalName.UPSTREAM_5XX_RATE) is not None or ctx.value(SignalName.BREAKER_STATE) is not None
+    )
+    if not is_health_known:  # an outage continues, and a healthy time has to start again
+        failing_since = state.upstream_bad_since
+        healthy_since = None
+    elif _shows_outage(ctx):
+        failing_since = state.upstream_bad_since or ctx.now
+        healthy_since = None
+    else:
+        failing_since = None
+        healthy_since = state.upstream_calm_since or ctx.now
+    called_at = ctx.now if ctx.value(SignalName.UPSTREAM_CALL_RATE) else state.called_at
+    return replace(state, upstream_bad_since=failing_since, upstream_calm_since=healthy_since, called_at=called_at)
+
+
+def _shows_outage(ctx: DecisionContext) -> bool:
+    """Return whether many calls fail, or breakers that are not closed reject many runs.
 
     The breaker state alone is weak evidence: it is the worst state of all pods, and half-open lasts until the next
     call. Together with rejected runs it does show an outage, even while a hanging trial call yields no failure rate.
     """
-    since, healthy_since = ctx.state.upstream_bad_since, None
-    if ctx.value(SignalName.UPSTREAM_5XX_RATE) is not None or ctx.value(SignalName.BREAKER_STATE) is not None:
-        failing = failure_shares(ctx)[0] >= DEGRADED_SHARE or (
-            ctx.value(SignalName.BREAKER_STATE) and breakers_reject(ctx, RATE_SECONDS)
-        )
-        since, healthy_since = (since or ctx.now, None) if failing else (None, ctx.state.upstream_calm_since or ctx.now)
-    called_at = ctx.now if ctx.value(SignalName.UPSTREAM_CALL_RATE) else ctx.state.called_at
-    return replace(ctx.state, upstream_bad_since=since, upstream_calm_since=healthy_since, called_at=called_at)
+    if _call_shares(ctx).failed >= DEGRADED_SHARE:
+        return True
+    is_open_or_half_open = bool(ctx.value(SignalName.BREAKER_STATE))
+    return is_open_or_half_open and _breakers_reject(ctx, REJECTED_SHARE)
 
 
 def is_unobservable(ctx: DecisionContext) -> bool:
@@ -62,58 +118,104 @@ def is_unobservable(ctx: DecisionContext) -> bool:
 
 def is_throttled(ctx: DecisionContext) -> bool:
     """Return whether the provider is rate limiting, so that more concurrency only causes more 429 responses."""
-    return failure_shares(ctx)[1] >= DEGRADED_SHARE
+    return _call_shares(ctx).throttled >= DEGRADED_SHARE
 
 
 def is_failing(ctx: DecisionContext) -> bool:
-    """Return whether failing calls distort the load. Failed runs alone do not show that: they may be timeouts."""
-    return (ctx.state.upstream_bad_since is not None or is_throttled(ctx)) and hides_demand(ctx)
-
-
-def breakers_reject(ctx: DecisionContext, seconds: float) -> bool:
-    """Return whether breakers hold or reject many runs for this long, or, without a counter, whether one is open."""
-    rejected, ended = ctx.value(SignalName.REJECTED_BREAKER_RATE), ctx.amount(SignalName.REQUEST_RATE_60)
-    if ctx.amount(SignalName.BREAKER_STATE) >= OPEN and runs_wait(ctx):
-        return True
-    if rejected is None:
-        return ctx.amount(SignalName.BREAKER_STATE) >= OPEN
-    return rejected > REJECTED_SHARE * min(seconds / RATE_SECONDS, 1.0) * (rejected + ended)
+    """Return whether the provider is known to fail or to throttle calls, and that distorts the load."""
+    has_known_problem = ctx.state.upstream_bad_since is not None or is_throttled(ctx)
+    return has_known_problem and hides_demand(ctx)
 
 
 def runs_wait(ctx: DecisionContext) -> bool:
     """Return whether gates keep new runs in their queues because of a rate limit or an outage that still lasts."""
-    lasts = is_throttled(ctx) or ctx.amount(SignalName.BREAKER_STATE) >= OPEN
-    return lasts and ctx.amount(SignalName.PROVIDER_WAIT_RATIO) >= WAITING_SHARE
+    problem_still_lasts = is_throttled(ctx) or _is_breaker_open(ctx)
+    return problem_still_lasts and ctx.amount(SignalName.PROVIDER_WAIT_RATIO) >= WAITING_SHARE
 
 
 def hides_demand(ctx: DecisionContext) -> bool:
-    """Return whether so many calls fail that running and queued runs no longer reflect the real load.
+    """Return whether the provider's problems are so large that running and queued runs no longer show the demand.
 
     A few 429 responses do not count, because they accompany high load. A partial failure that has lasted long does not
     count either, because it has become the normal state.
     """
-    (failing, throttled) = failure_shares(ctx)
-    calls = ctx.value(SignalName.UPSTREAM_CALL_RATE)
-    since = ctx.state.upstream_bad_since
-    most_refused = ctx.amount(SignalName.REJECTED_BREAKER_RATE) > ctx.amount(SignalName.REQUEST_RATE_60)
-    if throttled >= DOWN_SHARE or runs_wait(ctx) or (most_refused and ctx.amount(SignalName.BREAKER_STATE) >= OPEN):
+    shares = _call_shares(ctx)
+    if shares.throttled >= DOWN_SHARE or runs_wait(ctx) or _breakers_reject_most_runs(ctx) or _calls_hang(ctx):
         return True
-    if calls == 0 and ctx.now - ctx.state.called_at < RECENT_SECONDS and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS:
-        return True  # hanging calls have no outcome yet
-    return failing >= (DOWN_SHARE if since is not None and ctx.now - since > RECENT_SECONDS else DEGRADED_SHARE)
+    failing_since = ctx.state.upstream_bad_since
+    has_lasted_long = failing_since is not None and ctx.now - failing_since > RECENT_SECONDS
+    return shares.failed >= (DOWN_SHARE if has_lasted_long else DEGRADED_SHARE)
 
 
 def most_calls_succeed(ctx: DecisionContext) -> bool:
-    """Return whether the provider fails only in part, so that the remaining calls are worth making.
-
-    In the first minute of an outage, rates still include the healthy time before it, and are corrected for that. The
-    correction does not work once a breaker has opened, because the earlier calls outnumber the few that it lets
-    through.
-    """
-    since, min_seconds = ctx.state.upstream_bad_since, RATE_SECONDS if breakers_reject(ctx, 0.0) else RATE_SECONDS / 2
-    if since is None or ctx.now - since < min_seconds or is_throttled(ctx):
+    """Return whether the provider fails only in part, so that the remaining calls are worth making."""
+    failing_since = ctx.state.upstream_bad_since
+    if failing_since is None or is_throttled(ctx):
         return False
-    threshold = ctx.policy.breaker.failure_rate_threshold_percent
-    is_lenient = threshold is not None and ctx.current.breaker.failure_rate_threshold_percent == threshold.max
-    failing = failure_shares(ctx)[0] * max(RATE_SECONDS / (ctx.now - since), 1.0)
-    return failing < (LENIENT_PARTIAL_SHARE if is_lenient and not breakers_reject(ctx, RATE_SECONDS) else PARTIAL_SHARE)
+    # In the first minute of an outage, the rates still include the healthy time before it. From half a minute on, the
+    # share of failed calls is scaled up to correct that. The correction does not work once a breaker has opened,
+    # because the earlier calls outnumber the few that it lets through. The whole minute then has to pass.
+    outage_seconds = ctx.now - failing_since
+    has_breaker_opened = _breakers_reject(ctx, min_share=0.0)
+    required_seconds = RATE_SECONDS if has_breaker_opened else RATE_SECONDS / 2
+    if outage_seconds < required_seconds:
+        return False
+    failed_share = _call_shares(ctx).failed * max(RATE_SECONDS / outage_seconds, 1.0)
+
+    lets_runs_continue = _has_highest_threshold(ctx) and not _breakers_reject(ctx, REJECTED_SHARE)
+    return failed_share < (LENIENT_PARTIAL_OUTAGE_SHARE if lets_runs_continue else PARTIAL_OUTAGE_SHARE)
+
+
+def _call_shares(ctx: DecisionContext) -> _CallShares:
+    """Return the shares of the last minute's calls that failed or were throttled. Very few such calls count as 0."""
+    failed_rate = sum(map(ctx.amount, _FAILURE_SIGNALS))
+    throttled_rate = ctx.amount(SignalName.UPSTREAM_429_RATE)
+    # Without a call counter, the rate of runs is a lower bound, because each run makes at least one call.
+    call_rate = max(
+        ctx.amount(SignalName.UPSTREAM_CALL_RATE),
+        ctx.amount(SignalName.REQUEST_RATE_60),
+        failed_rate + throttled_rate,
+    )
+    min_rate = EXTRAPOLATION_TOLERANCE * MIN_FAILURES_PER_MINUTE / RATE_SECONDS
+    return _CallShares(
+        failed=failed_rate / call_rate if failed_rate >= min_rate else 0.0,
+        throttled=throttled_rate / call_rate if throttled_rate >= min_rate else 0.0,
+    )
+
+
+def _calls_hang(ctx: DecisionContext) -> bool:
+    """Return whether many runs are in flight, but calls have recently stopped completing. Such calls count nowhere."""
+    no_call_completes = ctx.value(SignalName.UPSTREAM_CALL_RATE) == 0
+    calls_completed_recently = ctx.now - ctx.state.called_at < RECENT_SECONDS
+    return no_call_completes and calls_completed_recently and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS
+
+
+def _is_breaker_open(ctx: DecisionContext) -> bool:
+    """Return whether the breaker of at least one pod is open."""
+    return ctx.amount(SignalName.BREAKER_STATE) >= BREAKER_OPEN
+
+
+def _breakers_reject(ctx: DecisionContext, min_share: float) -> bool:
+    """Return whether breakers hold runs back, or reject more than a share of them.
+
+    Without a counter of rejected runs, an open breaker is enough.
+    """
+    if _is_breaker_open(ctx) and runs_wait(ctx):
+        return True
+    rejected_rate = ctx.value(SignalName.REJECTED_BREAKER_RATE)
+    if rejected_rate is None:
+        return _is_breaker_open(ctx)
+    arrival_rate = rejected_rate + ctx.amount(SignalName.REQUEST_RATE_60)
+    return rejected_rate > min_share * arrival_rate
+
+
+def _breakers_reject_most_runs(ctx: DecisionContext) -> bool:
+    """Return whether a breaker is open, and more runs are rejected than completed."""
+    most_are_rejected = ctx.amount(SignalName.REJECTED_BREAKER_RATE) > ctx.amount(SignalName.REQUEST_RATE_60)
+    return most_are_rejected and _is_breaker_open(ctx)
+
+
+def _has_highest_threshold(ctx: DecisionContext) -> bool:
+    """Return whether the breaker's failure threshold is at the top of the range that the user allows."""
+    allowed = ctx.policy.breaker.failure_rate_threshold_percent
+    return allowed is not None and ctx.current.breaker.failure_rate_threshold_percent == allowed.max

@@ -1,12 +1,15 @@
 """Do runs wait where the agent's own metrics cannot see it?
 
-An exporter's timer starts when a thread takes the request. A scrape on the agent's port waits in the same queue, and
-Prometheus records how long it takes. When the queue is longer than the scrape timeout, all metrics disappear.
+An exporter's timer starts when a thread takes the request. A scrape on the agent's port waits in the same queue as a
+run, and Prometheus records how long it takes. A slow scrape is therefore a sign of a full pod.
+
+When the wait exceeds the scrape timeout, all metrics disappear. An overload then looks like a blocked network, so the
+operator adds a *step* of pods, and watches whether that changes anything.
 
 Invariant: scrapes that time out add at most two steps of pods, unless more runs complete or readiness probes fail too.
 
-For example, the scrapes of 4 pods time out, so the service gets 6. If a NetworkPolicy blocks Prometheus, the new pods
-never answer, and the service stays at 6. If they answer and then stop too, it gets 12.
+For example, the scrapes of 4 pods time out for 30 s, so the service gets 6. If a NetworkPolicy blocks Prometheus, the
+new pods never answer, and the service stays at 6. If they answer at first and then time out too, it gets 12.
 """
 
 from __future__ import annotations
@@ -19,40 +22,54 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.own_metrics import ScrapeTimeouts
 from agentscaler.core.model.values import replace
 
-VISIBLE_WAIT_SHARE = 0.1
-"""Runs wait noticeably if the mean wait of a scrape exceeds this share of the run time."""
-LONGEST_WAIT_SECONDS = 10.0
-"""Prometheus' default scrape timeout. Longer waits are recorded as this long, so run times count up to it."""
+NOTICEABLE_WAIT_SHARE = 0.1
+"""A mean scrape wait above this share of the run time is *noticeable*. It shows that pods are nearly full."""
+
+SCRAPE_TIMEOUT_SECONDS = 10.0
+"""Prometheus' default scrape timeout. No longer wait is ever recorded, so longer run times count as this long."""
+
 MIN_WAIT_SECONDS = 0.2
-"""Scrapes of an idle pod on a busy node vary by about this much."""
-HARMFUL_WAIT_FACTOR = 3.0
-"""A wait of this multiple of a noticeable one shows that a scale-in has left too few pods."""
+"""The shortest wait that counts. Scrapes of an idle pod on a busy node vary by about this much."""
+
+LONG_WAIT_FACTOR = 3.0
+"""A wait of this multiple of a noticeable one is *long*: 30 % of a run time, or 3 s. Clients then suffer from it."""
+
 TIMEOUT_WINDOWS = 0.25
-"""Most scrapes have to time out for this many metrics windows, which is three scrapes by default, before each step."""
-FIRST_STEP = 1.5
-"""The factor by which the pods grow while the cause of the timeouts is unknown."""
-STEP = 2.0
-"""The factor by which the pods grow once something shows that the load causes the timeouts."""
+"""How long scrapes have to time out before each step, in metrics windows. By default, that takes three scrapes."""
+
+CAUTIOUS_STEP_FACTOR = 1.5
+"""The factor by which the pods grow while the cause of the timeouts is unknown, and the pods may be wasted."""
+
+OVERLOAD_STEP_FACTOR = 2.0
+"""The factor by which the pods grow once the load is known to be the cause. Its size is unknown, so the pods double."""
+
 MIN_ADDED_PODS = 2
-"""A step adds at least this many pods. A single new pod is often overloaded before its first scrape."""
-MORE_COMPLETIONS = 1.5
+"""The fewest pods that a step adds. A single new pod is often overloaded before its first scrape."""
+
+MORE_COMPLETIONS_FACTOR = 1.5
 """Pods have helped if the completed runs per second have grown by this factor. Lost scrapes only lower that rate."""
 
 
-def wait_shows(ctx: DecisionContext) -> bool:
+# What the scrapes of this pass show.
+
+
+def is_wait_noticeable(ctx: DecisionContext) -> bool:
     """Return whether scrapes wait long enough to show that pods are nearly full."""
-    return ctx.amount(SignalName.SCRAPE_WAIT) > _visible_wait_seconds(ctx)
+    return ctx.amount(SignalName.SCRAPE_WAIT) > _noticeable_wait_seconds(ctx)
 
 
-def wait_hurts(ctx: DecisionContext) -> bool:
+def is_wait_harmful(ctx: DecisionContext) -> bool:
     """Return whether scrapes wait for a large part of a run time, or a serving pod does not answer in time."""
-    return _wait_is_long(ctx) or timed_out_pods(ctx) > 0
+    return _is_wait_long(ctx) or timed_out_pods(ctx) > 0
 
 
 def timed_out_pods(ctx: DecisionContext) -> float:
-    """Return the serving pods whose last scrape timed out. Pods that start or terminate may well be unreachable."""
-    terminating = max(ctx.amount(SignalName.TARGETS) - ctx.target.replicas, 0.0)
-    return max(ctx.amount(SignalName.TARGETS_TIMED_OUT) - terminating - len(starting_pods(ctx)), 0.0)
+    """Return the number of serving pods whose last scrape timed out.
+
+    Pods that start or terminate can be unreachable without any load, so they are subtracted.
+    """
+    terminating_pods = max(ctx.amount(SignalName.TARGETS) - ctx.target.replicas, 0.0)
+    return max(ctx.amount(SignalName.TARGETS_TIMED_OUT) - terminating_pods - len(starting_pods(ctx)), 0.0)
 
 
 def most_time_out(ctx: DecisionContext) -> bool:
@@ -62,74 +79,116 @@ def most_time_out(ctx: DecisionContext) -> bool:
 
 def probes_fail(ctx: DecisionContext) -> bool:
     """Return whether at least half of the pods have lost their readiness. A probe waits in the same queue too."""
-    return 2 * sum(pod.was_ready for pod in ctx.target.pods) >= ctx.target.replicas
+    pods_that_lost_readiness = sum(pod.was_ready for pod in ctx.target.pods)
+    return 2 * pods_that_lost_readiness >= ctx.target.replicas
+
+
+def _is_wait_long(ctx: DecisionContext) -> bool:
+    return ctx.amount(SignalName.SCRAPE_WAIT) > LONG_WAIT_FACTOR * _noticeable_wait_seconds(ctx)
+
+
+def _noticeable_wait_seconds(ctx: DecisionContext) -> float:
+    run_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME) or SCRAPE_TIMEOUT_SECONDS
+    return max(NOTICEABLE_WAIT_SHARE * min(run_seconds, SCRAPE_TIMEOUT_SECONDS), MIN_WAIT_SECONDS)
+
+
+# The test of whether more pods end the timeouts.
 
 
 def may_be_unrelated(ctx: DecisionContext) -> bool:
     """Return whether most scrapes time out, and nothing else shows that the load is the cause."""
     episode = ctx.state.scrape_timeouts
-    return most_time_out(ctx) and (episode is None or not _shows_load(ctx, episode))
+    return most_time_out(ctx) and (episode is None or not _has_other_sign_of_overload(ctx, episode))
 
 
 def trial_replicas(ctx: DecisionContext) -> int:
-    """Return the replicas that are being tested against the timeouts, or 0."""
+    """Return the replicas that are being tested against the timeouts, or 0 if scrapes do not time out now."""
     episode = ctx.state.scrape_timeouts
-    return episode.replicas if episode is not None and episode.since is not None else 0
+    if episode is None or episode.since is None:
+        return 0
+    return episode.replicas
 
 
 def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
-    """Follow an episode of timeouts, and add a step of pods when one is due."""
-    episode = ctx.state.scrape_timeouts
-    serves_requests = not ctx.state.capacity.counted and ctx.policy.replicas.queue is None
-    if episode is None and not (serves_requests and _need_test(ctx)):
-        return None
+    """Begin, continue or end an episode of timeouts, and add a step of pods when one is due.
+
+    An episode outlasts interruptions of the timeouts, so that timeouts that come and go do not repeat the first step.
+    """
+    episode = ctx.state.scrape_timeouts or _begin_episode(ctx)
     if episode is None:
-        usual_rate = ctx.observation.signal(SignalName.REQUEST_RATE_300).value or 0.0
-        episode = ScrapeTimeouts(since=None, rate_before=usual_rate, highest_rate=usual_rate)
-    if ctx.knowledge is Knowledge.KNOWN and ctx.known_for_seconds >= ctx.policy.window_seconds:
-        return None  # from now on, pods can be removed again
+        return None
+    have_metrics_recovered = ctx.knowledge is Knowledge.KNOWN and ctx.known_for_seconds >= ctx.policy.window_seconds
+    if have_metrics_recovered:
+        return None  # from now on, scale-in can remove the added pods again
+    episode = _note_answers(ctx, episode)
+
+    has_user_scaled_in = ctx.current.replicas < ctx.target.replicas
+    if has_user_scaled_in or not _suggests_hidden_overload(ctx):
+        return replace(episode, since=None, replicas=min(episode.replicas, ctx.current.replicas))
+
+    since = ctx.now if episode.since is None else min(episode.since, ctx.now)  # the clock may have moved back
+    episode = replace(episode, since=since)
+    is_step_due = _has_lasted(ctx, since) and not starting_pods(ctx)
+    return _add_step_if_justified(ctx, episode) if is_step_due else episode
+
+
+def _begin_episode(ctx: DecisionContext) -> ScrapeTimeouts | None:
+    """Return a new episode if the scrapes suggest an overload, and otherwise None."""
+    # Pods with cohort counters measure their own queue, and a queue worker gets no requests that could delay a scrape.
+    scrapes_wait_with_runs = not ctx.state.capacity.counted and ctx.policy.replicas.queue is None
+    if not (scrapes_wait_with_runs and _suggests_hidden_overload(ctx)):
+        return None
+    # The lost scrapes make this signal untrusted, but its value is still the best estimate of the earlier rate.
+    usual_rate = ctx.observation.signal(SignalName.REQUEST_RATE_300).value or 0.0
+    return ScrapeTimeouts(since=None, rate_before=usual_rate, highest_rate=usual_rate)
+
+
+def _suggests_hidden_overload(ctx: DecisionContext) -> bool:
+    """Return whether scrapes suggest an overload that the agent's metrics cannot show: they are lost or impossible."""
+    has_impossible_counters = ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.INVALID
+    return most_time_out(ctx) or (has_impossible_counters and _is_wait_long(ctx))
+
+
+def _note_answers(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
+    """If any pod has answered its scrape, record that, and the rate of completed runs that such pods show."""
     if ctx.amount(SignalName.TARGETS_UP) > 0:
         rate = ctx.observation.at_least(SignalName.REQUEST_RATE_120) or 0.0
-        episode = replace(episode, answered_at=ctx.now, highest_rate=max(episode.highest_rate, rate))
-    has_user_scaled_in = ctx.current.replicas < ctx.target.replicas
-    if has_user_scaled_in or not _need_test(ctx):
-        return replace(episode, since=None, replicas=min(episode.replicas, ctx.current.replicas))
-    since = ctx.now if episode.since is None else min(episode.since, ctx.now)
-    episode = replace(episode, since=since)
-    return _with_step(ctx, episode) if _has_lasted(ctx, since) and not starting_pods(ctx) else episode
+        return replace(episode, answered_at=ctx.now, highest_rate=max(episode.highest_rate, rate))
+    return episode
 
 
-def _need_test(ctx: DecisionContext) -> bool:
-    """Return whether scrapes suggest an overload that the agent's metrics cannot show: they are lost or impossible."""
-    has_invalid_counters = ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.INVALID
-    return most_time_out(ctx) or (has_invalid_counters and _wait_is_long(ctx))
-
-
-def _wait_is_long(ctx: DecisionContext) -> bool:
-    return ctx.amount(SignalName.SCRAPE_WAIT) > HARMFUL_WAIT_FACTOR * _visible_wait_seconds(ctx)
-
-
-def _with_step(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
-    """Return the episode with more pods, unless the last ones made no difference."""
-    # A blocked network lets no new pod answer. A slow metrics page lets one answer by luck, so that counts only once.
-    new_pods_filled = episode.steps == 1 and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
-    is_load = new_pods_filled or _shows_load(ctx, episode)
-    if (episode.steps and not is_load) or ctx.policy.state_in_memory:
+def _add_step_if_justified(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
+    """Return the episode with more pods. The first step needs no evidence that the load is the cause. Later ones do."""
+    is_overload = _have_new_pods_filled_up(ctx, episode) or _has_other_sign_of_overload(ctx, episode)
+    is_first_step = not episode.steps
+    can_be_undone = not ctx.policy.state_in_memory
+    if not (is_first_step or is_overload) or not can_be_undone:
         return episode
+    factor = OVERLOAD_STEP_FACTOR if is_overload else CAUTIOUS_STEP_FACTOR
     replicas = ctx.target.replicas
-    stepped = max(ceil((STEP if is_load else FIRST_STEP) * replicas), replicas + MIN_ADDED_PODS)
-    return ScrapeTimeouts(ctx.now, episode.highest_rate, episode.highest_rate, episode.steps + 1, stepped)
+    return ScrapeTimeouts(
+        since=ctx.now,
+        rate_before=episode.highest_rate,
+        highest_rate=episode.highest_rate,
+        steps=episode.steps + 1,
+        replicas=max(ceil(factor * replicas), replicas + MIN_ADDED_PODS),
+    )
 
 
-def _shows_load(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
+def _have_new_pods_filled_up(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
+    """Return whether a pod answered after the first step, and then all scrapes timed out again.
+
+    A blocked network lets no new pod answer. A slow metrics page lets one answer by luck, so this counts only once.
+    """
+    return episode.steps == 1 and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
+
+
+def _has_other_sign_of_overload(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
     """Return whether something other than the scrapes shows that the pods are overloaded."""
-    return probes_fail(ctx) or episode.highest_rate > MORE_COMPLETIONS * episode.rate_before
+    more_runs_complete = episode.highest_rate > MORE_COMPLETIONS_FACTOR * episode.rate_before
+    return probes_fail(ctx) or more_runs_complete
 
 
 def _has_lasted(ctx: DecisionContext, since: float) -> bool:
+    """Return whether several scrapes have happened since a Unix time."""
     return ctx.now - since >= TIMEOUT_WINDOWS * ctx.policy.window_seconds
-
-
-def _visible_wait_seconds(ctx: DecisionContext) -> float:
-    run_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME) or LONGEST_WAIT_SECONDS
-    return max(VISIBLE_WAIT_SHARE * min(run_seconds, LONGEST_WAIT_SECONDS), MIN_WAIT_SECONDS)

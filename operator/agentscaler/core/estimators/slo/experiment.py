@@ -1,65 +1,86 @@
-"""Do more pods help against a missed latency or error objective? The operator tries, and compares.
+"""Do more pods help against a missed latency or error objective?
+
+Pods cure a full connection pool, but not a bug, and the metrics of both look alike. The operator therefore changes the
+number of pods by one *step*, and compares the miss before and after it:
+
+    a miss lasts          -> add a step of pods;    undo it unless the miss shrinks
+    pods have been kept   -> remove a smaller step; undo it if a miss grows
+
+The second rule finds pods that were credited with a provider's recovery. Each direction has a pause that grows, so a
+settled service is rarely disturbed.
 
 Invariant: an objective holds pods only while they are being tested, or after its miss was seen to shrink with them.
 
-    a miss lasts            -> add a step of pods; take it back unless the miss shrinks
-    pods have been kept     -> remove a smaller step; take it back if a miss grows
+For example, 4 pods serve 2 runs per second, and the p95 has been 40 s instead of 20 s for 3 minutes. The operator tries
+6 pods. If the p95 has not fallen 6 minutes after they are ready, the service returns to 4 pods. If it meets the target
+for 12 minutes, the pods stay, and the operator next tests whether fewer suffice.
 
-The second rule finds pods that were credited with a provider's recovery. Each direction has a pause that grows, so a
-settled service is rarely disturbed. The result is in pods per run per second, because the runs in flight include the
-waiting that the pods remove.
+The result is kept as `pods_per_rate`, the pods divided by the runs per second. It is 3 in the example, so 3 runs per
+second would get 9 pods. The runs in flight would be a bad measure, because they include the waiting that pods remove.
 
-A backlog is left to `bottleneck`, which judges pods by their throughput. It also withholds pods that the load asks for,
-and limits the concurrency. This experiment only adds pods, so with it alone a slow database would attract many.
+A backlog is left to `concurrency.bottleneck`, which judges pods by their throughput and can withhold them. This
+experiment can only add pods to those that the load needs, so with it alone, a slow database would attract many.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable
 from math import inf, sqrt
 from statistics import fmean
 
 from agentscaler.core.estimators import provider, scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
-from agentscaler.core.estimators.slo import latency, misses, pauses, usual
-from agentscaler.core.estimators.slo.means import mean_load
+from agentscaler.core.estimators.slo import evidence, misses, pauses, usual
+from agentscaler.core.estimators.slo.evidence import SUSTAINED_WINDOWS, TESTED_OBJECTIVES, measurement_for
+from agentscaler.core.estimators.slo.hidden_wait import hidden_wait_seconds
+from agentscaler.core.estimators.slo.means import mean_load, run_rate
+from agentscaler.core.estimators.slo.measurement import add_to_mean, is_settled, measure_window, targets
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Attempt, Experiment, Measurement, Objective, Pause, UsualLoad
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import LASTING_SECONDS, RECENT_SECONDS, ControllerState
 from agentscaler.core.model.values import replace
 
-OBJECTIVES = (Objective.ERROR_RATE, Objective.LATENCY)
-STEP, SMALL_STEP = 1.5, 1.2
-"""The factors by which one step changes the pods. It changes at least one pod."""
-NEAR = {Objective.ERROR_RATE: 3.0, Objective.LATENCY: 1.3}
-"""Once pods have brought a signal below this multiple of its target, more come in small steps, without a pause."""
-LASTING_WINDOWS, EFFECT_WINDOWS, PROBATION_WINDOWS = 1.5, 3.0, 6.0
-"""In metrics windows: how long a miss has to last, which one short incident does not; how long a step has to show its
-effect, while old pods work off their runs; and how long the miss has to stay away before added pods are kept."""
-MIN_EFFECT = {Objective.ERROR_RATE: 1.4, Objective.LATENCY: 1.2}
-"""Smaller factors in the odds of a failure, or in latency, are drift, however many runs show them."""
+FULL_STEP_FACTOR = 1.5
+"""The factor by which a step adds pods. A smaller step is cheaper, but its effect is harder to tell from noise."""
+
+SMALL_STEP_FACTOR = 1.2
+"""The factor by which a step removes pods, or adds them near the target. It limits the harm or cost of a wrong step."""
+
+EFFECT_WINDOWS = 3.0
+"""How long a step has to show its effect, in metrics windows. The old pods first have to work off their runs."""
+
+PROBATION_WINDOWS = 6.0
+"""How long an improvement has to last before added pods are kept, in metrics windows. A miss can come in waves."""
+
+REMOVAL_TIMEOUT_SECONDS = 2 * RECENT_SECONDS
+"""How long a step with fewer pods waits for them to leave. It outlasts the usual scale-in stabilization windows."""
+
 MIN_CONCURRENCY = 0.25
-"""Pods with fewer runs are mostly idle, so more of them change nothing."""
+"""The lowest mean number of runs per pod that is worth pods. Emptier pods are mostly idle, so more change nothing."""
+
+
+# The results of the experiment, for sizing, constraints and explanations.
 
 
 def replicas(ctx: DecisionContext) -> int:
-    """Return the replicas that the objectives need at the current rate of runs, or 0."""
+    """Return the replicas that the objectives need at the current rate of runs, or 0 if they need none."""
     pods_per_rate = ctx.state.experiment.pods_per_rate
-    return round(min(pods_per_rate * misses.run_rate(ctx), _most_useful(ctx))) if pods_per_rate > 0 else 0
+    if pods_per_rate > 0:
+        return round(min(pods_per_rate * run_rate(ctx), _most_useful_pods(ctx)))
+    return 0
 
 
 def held_replicas(ctx: DecisionContext) -> int:
-    """Return the replicas to keep for failing runs until pods can be tested, or 0.
+    """Return the replicas to keep while runs fail, until the miss is old enough to be tested, or 0.
 
-    While most runs fail, they do not show the load that returns with a recovery, so the pods stay for longer.
+    While most runs fail, they do not show the load that returns with a recovery, so the pods then stay for an hour.
     """
     miss = misses.find(ctx, Objective.ERROR_RATE)
     if miss is None:
         return 0
-    most_fail = miss.measured.value >= provider.DOWN_SHARE
-    seconds = LASTING_SECONDS if most_fail else LASTING_WINDOWS * ctx.policy.window_seconds
-    return min(miss.replicas, ctx.current.replicas) if ctx.now - miss.since <= seconds else 0
+    most_runs_fail = miss.measured.value >= provider.DOWN_SHARE
+    hold_seconds = LASTING_SECONDS if most_runs_fail else SUSTAINED_WINDOWS * ctx.policy.window_seconds
+    return min(miss.replicas, ctx.current.replicas) if ctx.now - miss.since <= hold_seconds else 0
 
 
 def removes_pods(ctx: DecisionContext) -> bool:
@@ -69,213 +90,316 @@ def removes_pods(ctx: DecisionContext) -> bool:
 
 
 def is_futile(ctx: DecisionContext, objective: Objective) -> bool:
-    """Return whether more pods did not shrink this objective's miss."""
-    state = ctx.state.experiment
-    return state.futile > 0 and _of(state.tested, objective) is not None
+    """Return whether this objective has been tested, and the last pods that were added did not help."""
+    experiment = ctx.state.experiment
+    return experiment.futile > 0 and measurement_for(experiment.tested, objective) is not None
 
 
 def replicas_before_futile_test(ctx: DecisionContext) -> int:
-    """Return the replicas to which the last test returns if it did not help, at the current rate of runs, or 0."""
-    return round(ctx.state.experiment.began_with * misses.run_rate(ctx))
+    """Return the replicas from before the last step, at the current rate of runs; 0 unless that step did not help."""
+    return round(ctx.state.experiment.began_with * run_rate(ctx))
+
+
+# One pass of the experiment.
 
 
 def learn_experiment(ctx: DecisionContext) -> ControllerState:
-    """Measure, and then judge the open step or start one. Nothing changes while the load is unknown."""
-    state, rate = ctx.state.experiment, misses.run_rate(ctx)
-    # Scrapes that time out are a sign of the very waiting that pods may cure.
-    if ctx.work is None or not (ctx.work.certain or scrapes.timed_out_pods(ctx)) or not rate:
+    """Measure the objectives, and then judge the open step or start one. Nothing changes while the load is unknown."""
+    if not _is_load_known(ctx):
         return ctx.state
-    if (limit := ctx.state.latency_limit) and limit.concurrency > 0:
-        state = replace(state, pods_per_rate=_running(ctx) / limit.concurrency / rate)
-    ctx = _with(ctx, _settled(ctx, _for_subject(ctx, state)))
-    state = replace(ctx.state.experiment, usual=usual.learn_usual(ctx, ctx.state.experiment.usual))
-    if state.pods_per_rate:
-        windows = [each for name in OBJECTIVES if name in misses.targets(ctx) and (each := misses.measure(ctx, name))]
-        means = tuple(misses.merged(ctx, _of(state.measured, each.objective), each) for each in windows)
-        if not _of(means, state.objective):
-            return ctx.state
-        state = replace(state, measured=means)
-    if state.before_miss is not None and usual.has_returned(ctx, state.before_miss):
-        return _with(ctx, _return_to_usual(ctx, state, state.before_miss)).state
-    if state.attempt is None:
-        return _with(ctx, _start(ctx, state)).state
-    judge = _await_pods if not state.attempt.is_applied else _judge_more if state.attempt.adds else _judge_fewer
-    return _with(ctx, judge(ctx, state, state.attempt)).state
+    experiment = _take_over_latency_limit(ctx, ctx.state.experiment)
+    experiment = _reset_for_new_subject(ctx, experiment)
+    experiment = _exclude_disturbances(ctx, experiment)
+    ctx = _with_experiment(ctx, experiment)  # the following steps read `settled_at` from the context
+
+    experiment = replace(experiment, usual=usual.learn_usual(ctx, experiment.usual))
+    if experiment.pods_per_rate:
+        means = _updated_means(ctx, experiment)
+        if measurement_for(means, experiment.objective) is None:
+            return ctx.state  # without the signal for which they were added, the pods cannot be judged
+        experiment = replace(experiment, measured=means)
+    return _with_experiment(ctx, _advance(ctx, experiment)).state
 
 
-def _with(ctx: DecisionContext, state: Experiment) -> DecisionContext:
-    return replace(ctx, state=replace(ctx.state, experiment=state, latency_limit=None))
-
-
-def _for_subject(ctx: DecisionContext, state: Experiment) -> Experiment:
-    """Forget the tests after a release or a change of the targets. The pods stay until they are tested again."""
-    targets = misses.targets(ctx)
-    subject = " ".join([ctx.target.version, *(f"{targets.get(name, 0):g}" for name in OBJECTIVES)])
-    if subject == state.subject:
-        return state
-    kept = state.pods_per_rate if state.objective in targets else 0.0
-    return Experiment(kept, state.objective, settled_at=ctx.now, subject=subject)
-
-
-def _settled(ctx: DecisionContext, state: Experiment) -> Experiment:
-    """Measure again after something that has a remedy of its own, so that its end is not credited to a step."""
-    work, attempt = ctx.state.work[-1], state.attempt
-    if provider.is_failing(ctx) or bottleneck.is_shared(ctx) or ctx.state.routing.uneven:
-        return _moved(ctx, state, attempt.previous if attempt else state.pods_per_rate)
-    is_burst = attempt is None and (work.surge or work.jumped or ctx.state.backlog is not None)
-    return replace(state, settled_at=ctx.now + ctx.amount(SignalName.SERVICE_TIME)) if is_burst else state
-
-
-def _start(ctx: DecisionContext, state: Experiment) -> Experiment:
-    lasting = _lasting(ctx)
-    is_due = pauses.is_over(ctx, state.more) or (
-        not state.futile and all(_is_near(ctx, state, each) for each in lasting)
-    )
-    is_new = any((was := _of(state.tested, each.objective)) is None or _is_worse(each, was) for each in lasting)
-    # Pods that did not help may not have left yet, because of long runs or a scaling policy.
-    if lasting and (is_new or (is_due and SMALL_STEP * lasting[0].pods_per_rate < (state.futile or inf))):
-        return _add(ctx, state, lasting)
-    if pauses.is_over(ctx, state.fewer) and misses.is_settled(ctx, EFFECT_WINDOWS):
-        return _remove(ctx, state)
-    return state
-
-
-def _add(ctx: DecisionContext, state: Experiment, lasting: tuple[Measurement, ...]) -> Experiment:
-    """Start a step with more pods, if there is room for one and it could be taken back."""
-    rate, step = misses.run_rate(ctx), SMALL_STEP if _is_near(ctx, state, lasting[0]) else STEP
-    had = min(lasting[0].pods_per_rate * rate, ctx.current.replicas)  # pods added since then count toward the step
-    wanted = min(max(step * had, had + 1.0), _most_useful(ctx))
-    if min(round(wanted), ctx.policy.replicas.max) <= ctx.current.replicas or ctx.policy.state_in_memory:
-        return state
-    if scrapes.may_be_unrelated(ctx):  # those timeouts have their own test, which is bounded
-        return state
-    attempt = Attempt(ctx.now, True, state.pods_per_rate, lasting, ctx.amount(SignalName.SERVICE_TIME))
-    attempt = replace(attempt, wait_seconds=misses.hidden_wait_seconds(ctx))
-    if state.before_miss is None and state.usual is not None and usual.is_established(ctx, state.usual):
-        state = replace(state, before_miss=state.usual, usual=None)
-    moved = _moved(ctx, state, wanted / rate, attempt)
-    return replace(moved, objective=lasting[0].objective, futile=0.0, began_with=0.0)
-
-
-def _return_to_usual(ctx: DecisionContext, state: Experiment, before_miss: UsualLoad) -> Experiment:
-    """Go back in one step to the load per pod from before an incident.
-
-    If the miss returns, the service gets one step of pods, and not all those of the incident. It had met its objectives
-    with this load, so it is probably just at the edge.
-    """
-    state = replace(state, before_miss=None, usual=before_miss)
-    pods_per_rate = 1.0 / before_miss.rate_per_pod
-    if state.pods_per_rate <= pods_per_rate:
-        return state
-    after_miss = min(state.pods_per_rate, STEP * pods_per_rate)
-    return _moved(ctx, state, pods_per_rate, Attempt(ctx.now, False, after_miss, state.measured))
-
-
-def _remove(ctx: DecisionContext, state: Experiment) -> Experiment:
-    """Start a step with fewer pods, if the experiment holds any."""
-    pods = min(replicas(ctx), ctx.current.replicas)
-    if pods <= max(ctx.policy.replicas.min, 1):
-        return state
-    attempt = Attempt(ctx.now, False, state.pods_per_rate, state.measured)
-    return _moved(ctx, state, min(pods / SMALL_STEP, pods - 1.0) / misses.run_rate(ctx), attempt)
-
-
-def _await_pods(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Experiment:
-    """Start the measurement once the pods of a step have arrived or left."""
-    wanted, pods = min(replicas(ctx), ctx.policy.replicas.max), ctx.serving_pods
-    if (pods >= wanted) if attempt.adds else (pods <= sqrt(SMALL_STEP) * max(wanted, 1)):
-        settled_at = ctx.now + ctx.amount(SignalName.SERVICE_TIME)
-        return replace(state, attempt=replace(attempt, is_applied=True), settled_at=settled_at)
-    if attempt.adds:
-        return state if misses.find(ctx, state.objective) else _moved(ctx, state, attempt.previous)
-    # Something else needs these pods.
-    return state if ctx.now - attempt.at < 2 * RECENT_SECONDS else _moved(ctx, state, 0.0)
-
-
-def _judge_more(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Experiment:
-    lasting = tuple(each for each in _lasting(ctx) if _of(attempt.before, each.objective))
-    goes_on = any(_has_shrunk(ctx, attempt, each) and not _is_familiar(state, each) for each in lasting)
-    if goes_on and (more := _add(ctx, state, lasting)) is not state:
-        return more
-    latest = [_of(lasting, each.objective) or each for each in state.measured]
-    helps = any(_has_shrunk(ctx, attempt, each) for each in latest)
-    if not misses.is_settled(ctx, EFFECT_WINDOWS if lasting and not helps else PROBATION_WINDOWS):
-        return state
-    worst = sorted((*state.tested, *attempt.before, *lasting), key=lambda each: each.value)
-    tested = tuple({each.objective: each for each in worst}.values())
-    state = replace(state, attempt=None, tested=tested, more=pauses.longer(ctx, state.more), fewer=Pause())
-    if helps:
-        return state
-    taken_back = _moved(ctx, state, attempt.previous)
-    return replace(taken_back, futile=state.measured[0].pods_per_rate, began_with=attempt.before[0].pods_per_rate)
-
-
-def _judge_fewer(ctx: DecisionContext, state: Experiment, attempt: Attempt) -> Experiment:
-    targets, is_over = misses.targets(ctx), misses.is_settled(ctx, EFFECT_WINDOWS)
-    for now in state.measured:
-        before, target = _of(attempt.before, now.objective) or now, targets[now.objective]
-        if now.value > target and (_is_worse(now, before) or (is_over and before.value <= target)):
-            return replace(_moved(ctx, state, attempt.previous), fewer=pauses.longer(ctx, state.fewer))
-    if not is_over:
-        return state
-    fewer = _remove(ctx, state)
-    return _moved(ctx, state, 0.0) if fewer is state else fewer
-
-
-def _moved(ctx: DecisionContext, state: Experiment, pods_per_rate: float, attempt: Attempt | None = None) -> Experiment:
-    return replace(state, pods_per_rate=pods_per_rate, attempt=attempt, settled_at=ctx.now, measured=())
-
-
-def _lasting(ctx: DecisionContext) -> tuple[Measurement, ...]:
-    """Return the misses that are clear, have lasted, and may be due to the load."""
-    if not misses.is_settled(ctx, LASTING_WINDOWS):
-        return ()
-    return tuple(
-        miss.measured
-        for name in OBJECTIVES
-        if (miss := misses.find(ctx, name))
-        and miss.seen_at == ctx.now >= miss.changed_at + LASTING_WINDOWS * ctx.policy.window_seconds
-        and misses.is_above(miss.measured, misses.targets(ctx)[name])
-        and not (name is Objective.LATENCY and latency.is_out_of_reach(ctx))
-    )
-
-
-def _has_shrunk(ctx: DecisionContext, attempt: Attempt, now: Measurement) -> bool:
-    before = _of(attempt.before, now.objective)
-    if before is None:
+def _is_load_known(ctx: DecisionContext) -> bool:
+    """Return whether runs complete, and enough of the load is known to test pods against it."""
+    if ctx.work is None:
         return False
-    # A quantile hardly moves in a wide bucket, and not at all above the last one. The mean is exact.
-    is_faster = 0 < SMALL_STEP * ctx.amount(SignalName.SERVICE_TIME) < attempt.run_seconds
-    waits_less = STEP * misses.hidden_wait_seconds(ctx) < attempt.wait_seconds
-    is_met = now.value <= misses.targets(ctx)[now.objective]
-    return is_met or _is_worse(before, now) or (now.objective is Objective.LATENCY and (is_faster or waits_less))
+    # Scrapes that time out hide a part of the load, but they are a sign of the very waiting that pods may cure.
+    is_known_enough = ctx.work.certain or bool(scrapes.timed_out_pods(ctx))
+    return is_known_enough and bool(run_rate(ctx))
 
 
-def _is_familiar(state: Experiment, miss: Measurement) -> bool:
-    """Return whether a miss is as large as one that was tested before, as after the end of an incident."""
-    was = _of(state.tested, miss.objective)
-    return was is not None and not _is_worse(miss, was) and not _is_worse(was, miss)
+def _with_experiment(ctx: DecisionContext, experiment: Experiment) -> DecisionContext:
+    """Return the context with this experiment, and without the latency limit that it has taken over."""
+    return replace(ctx, state=replace(ctx.state, experiment=experiment, latency_limit=None))
 
 
-def _is_near(ctx: DecisionContext, state: Experiment, miss: Measurement) -> bool:
-    return state.pods_per_rate > 0 and miss.value < NEAR[miss.objective] * misses.targets(ctx)[miss.objective]
+def _take_over_latency_limit(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Convert the runs per pod that an older operator stored for the latency objective, so that its pods stay."""
+    limit = ctx.state.latency_limit
+    if limit is not None and limit.concurrency > 0:
+        pods = _mean_running_runs(ctx) / limit.concurrency
+        return replace(experiment, pods_per_rate=pods / run_rate(ctx))
+    return experiment
 
 
-def _is_worse(one: Measurement, other: Measurement) -> bool:
-    high, low = one.value, other.value
-    if one.objective is Objective.ERROR_RATE:
-        high, low = high * (1.0 - low), low * (1.0 - high)
-    return high > MIN_EFFECT.get(one.objective, 1.0) * low and misses.exceeds(one, other)
+def _reset_for_new_subject(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Forget the tests after a release or a change of the targets. The pods stay until they are tested again."""
+    target_of = targets(ctx)
+    formatted_targets = (f"{target_of.get(objective, 0):g}" for objective in TESTED_OBJECTIVES)
+    subject = " ".join([ctx.target.version, *formatted_targets])
+    if subject == experiment.subject:
+        return experiment
+    objective_still_applies = experiment.objective in target_of
+    return Experiment(
+        pods_per_rate=experiment.pods_per_rate if objective_still_applies else 0.0,
+        objective=experiment.objective,
+        settled_at=ctx.now,
+        subject=subject,
+    )
 
 
-def _of(measurements: Iterable[Measurement], objective: Objective) -> Measurement | None:
-    return next((each for each in measurements if each.objective is objective), None)
+def _exclude_disturbances(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Restart the measurement during a problem that has its own remedy, so that its end is not credited to a step."""
+    attempt = experiment.attempt
+    pods_cannot_help = provider.is_failing(ctx) or bottleneck.is_shared(ctx) or ctx.state.routing.uneven
+    if pods_cannot_help:
+        pods_per_rate_without_step = attempt.previous if attempt else experiment.pods_per_rate
+        return _restart_measurement(ctx, experiment, pods_per_rate_without_step)
+    work = ctx.state.work[-1]
+    is_burst = work.surge or work.jumped or ctx.state.backlog is not None
+    if is_burst and attempt is None:
+        return replace(experiment, settled_at=_end_of_current_runs(ctx))
+    return experiment
 
 
-def _running(ctx: DecisionContext) -> float:
-    return fmean(each.running for each in ctx.state.work)
+def _updated_means(ctx: DecisionContext, experiment: Experiment) -> tuple[Measurement, ...]:
+    """Return the mean since the last step of each tested objective that applies and has a signal."""
+    target_of = targets(ctx)
+    means = []
+    for objective in TESTED_OBJECTIVES:
+        window = measure_window(ctx, objective) if objective in target_of else None
+        if window is not None:
+            means.append(add_to_mean(ctx, measurement_for(experiment.measured, objective), window))
+    return tuple(means)
 
 
-def _most_useful(ctx: DecisionContext) -> float:
-    running = mean_load(ctx) if ctx.has_unknown_capacity else _running(ctx)
-    return running / MIN_CONCURRENCY
+def _advance(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Do what the phase of the experiment calls for."""
+    before_miss = experiment.before_miss
+    if before_miss is not None and usual.has_returned(ctx, before_miss):
+        return _return_to_usual_load(ctx, experiment, before_miss)
+    attempt = experiment.attempt
+    if attempt is None:
+        return _start_step_if_due(ctx, experiment)
+    if not attempt.is_applied:
+        return _await_pods(ctx, experiment, attempt)
+    if attempt.adds:
+        return _judge_added_pods(ctx, experiment, attempt)
+    return _judge_removed_pods(ctx, experiment, attempt)
+
+
+# Starting a step.
+
+
+def _start_step_if_due(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Add pods for a sustained miss. Otherwise test whether the pods that the experiment holds are still needed."""
+    sustained = evidence.sustained_misses(ctx)
+    if sustained and _are_more_pods_due(ctx, experiment, sustained):
+        return _try_more_pods(ctx, experiment, sustained) or experiment
+    if pauses.is_over(ctx, experiment.fewer) and is_settled(ctx, EFFECT_WINDOWS):
+        return _try_fewer_pods(ctx, experiment) or experiment
+    return experiment
+
+
+def _are_more_pods_due(ctx: DecisionContext, experiment: Experiment, sustained: tuple[Measurement, ...]) -> bool:
+    """Return whether to test more pods now. A new or clearly worse miss does not wait for the pause to end."""
+    if any(evidence.is_untested(experiment, miss) for miss in sustained):
+        return True
+    # If pods have helped and only a small miss is left, the next small step needs no pause either.
+    is_nearly_cured = not experiment.futile and all(
+        evidence.is_near_target(ctx, experiment, miss) for miss in sustained
+    )
+    # Pods that did not help may still be there, because of long runs or a scaling policy. A step would add to them.
+    futile_pods_have_left = SMALL_STEP_FACTOR * sustained[0].pods_per_rate < (experiment.futile or inf)
+    return (pauses.is_over(ctx, experiment.more) or is_nearly_cured) and futile_pods_have_left
+
+
+def _try_more_pods(
+    ctx: DecisionContext, experiment: Experiment, sustained: tuple[Measurement, ...]
+) -> Experiment | None:
+    """Start a step with more pods. Return None if no such step is possible."""
+    leading_miss = sustained[0]
+    wanted_pods = _pods_after_step(ctx, experiment, leading_miss)
+    adds_a_pod = min(round(wanted_pods), ctx.policy.replicas.max) > ctx.current.replicas
+    can_be_undone = not ctx.policy.state_in_memory
+    # Scrapes that time out for an unknown reason have their own test in `scrapes`, which adds only a few pods.
+    if not adds_a_pod or not can_be_undone or scrapes.may_be_unrelated(ctx):
+        return None
+    attempt = Attempt(
+        at=ctx.now,
+        adds=True,
+        previous=experiment.pods_per_rate,
+        before=sustained,
+        run_seconds=ctx.amount(SignalName.SERVICE_TIME),
+        wait_seconds=hidden_wait_seconds(ctx),
+    )
+    experiment = _remember_usual_load(ctx, experiment)
+    experiment = _restart_measurement(ctx, experiment, wanted_pods / run_rate(ctx), attempt)
+    return replace(experiment, objective=leading_miss.objective, futile=0.0, began_with=0.0)
+
+
+def _pods_after_step(ctx: DecisionContext, experiment: Experiment, miss: Measurement) -> float:
+    """Return the pods to try against a miss: a step more than it was measured with, and at least one more."""
+    factor = SMALL_STEP_FACTOR if evidence.is_near_target(ctx, experiment, miss) else FULL_STEP_FACTOR
+    # Pods that were added since the miss was measured count toward the step.
+    pods_during_miss = min(miss.pods_per_rate * run_rate(ctx), ctx.current.replicas)
+    return min(max(factor * pods_during_miss, pods_during_miss + 1.0), _most_useful_pods(ctx))
+
+
+def _remember_usual_load(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Set the usual load aside before the first added pods lower it, so that the service can return to it."""
+    usual_load = experiment.usual
+    if experiment.before_miss is None and usual_load is not None and usual.is_established(ctx, usual_load):
+        return replace(experiment, before_miss=usual_load, usual=None)
+    return experiment
+
+
+def _try_fewer_pods(ctx: DecisionContext, experiment: Experiment) -> Experiment | None:
+    """Start a step that removes at least one pod. Return None if the experiment holds no pods above the minimum."""
+    held_pods = min(replicas(ctx), ctx.current.replicas)
+    if held_pods <= max(ctx.policy.replicas.min, 1):
+        return None
+    wanted_pods = min(held_pods / SMALL_STEP_FACTOR, held_pods - 1.0)
+    attempt = Attempt(at=ctx.now, adds=False, previous=experiment.pods_per_rate, before=experiment.measured)
+    return _restart_measurement(ctx, experiment, wanted_pods / run_rate(ctx), attempt)
+
+
+def _return_to_usual_load(ctx: DecisionContext, experiment: Experiment, before_miss: UsualLoad) -> Experiment:
+    """After an incident, go back in one step to the load per pod from before it."""
+    experiment = replace(experiment, before_miss=None, usual=before_miss)
+    usual_pods_per_rate = 1.0 / before_miss.rate_per_pod
+    if experiment.pods_per_rate <= usual_pods_per_rate:
+        return experiment
+    # If the miss returns, the service gets one step of pods, and not all those of the incident. It had met its
+    # objectives with this load, so it is probably only just short of pods.
+    pods_per_rate_if_undone = min(experiment.pods_per_rate, FULL_STEP_FACTOR * usual_pods_per_rate)
+    attempt = Attempt(at=ctx.now, adds=False, previous=pods_per_rate_if_undone, before=experiment.measured)
+    return _restart_measurement(ctx, experiment, usual_pods_per_rate, attempt)
+
+
+# Judging a step.
+
+
+def _await_pods(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
+    """Start the measurement once the pods of a step are ready or gone. Give up a step that has become pointless."""
+    if _has_pods_of_step(ctx, attempt):
+        return replace(experiment, attempt=replace(attempt, is_applied=True), settled_at=_end_of_current_runs(ctx))
+    if attempt.adds:
+        has_ended_without_pods = misses.find(ctx, experiment.objective) is None
+        return _undo_step(ctx, experiment, attempt) if has_ended_without_pods else experiment
+    if ctx.now - attempt.at < REMOVAL_TIMEOUT_SECONDS:
+        return experiment
+    # The pods have not left, so another rule needs them, and the experiment need not hold any.
+    return _release_pods(ctx, experiment)
+
+
+def _has_pods_of_step(ctx: DecisionContext, attempt: Attempt) -> bool:
+    """Return whether the service has the pods that the step asks for."""
+    wanted_pods = min(replicas(ctx), ctx.policy.replicas.max)
+    if attempt.adds:
+        return ctx.serving_pods >= wanted_pods
+    # Scale-in stabilization can keep a few more pods, so half of the step is enough.
+    half_step_factor = sqrt(SMALL_STEP_FACTOR)
+    return ctx.serving_pods <= half_step_factor * max(wanted_pods, 1)
+
+
+def _judge_added_pods(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
+    """Add another step while the miss shrinks. Otherwise keep or undo this step, once it has had its time."""
+    remaining_misses = tuple(
+        miss for miss in evidence.sustained_misses(ctx) if measurement_for(attempt.before, miss.objective) is not None
+    )
+    is_worth_another_step = any(
+        evidence.has_shrunk(ctx, attempt, miss) and not evidence.is_same_as_tested(experiment, miss)
+        for miss in remaining_misses
+    )
+    if is_worth_another_step:
+        with_next_step = _try_more_pods(ctx, experiment, remaining_misses)
+        if with_next_step is not None:
+            return with_next_step
+
+    # The mean of a miss restarts when its size changes, so it is more current than the mean since the step.
+    latest = [measurement_for(remaining_misses, mean.objective) or mean for mean in experiment.measured]
+    pods_have_helped = any(evidence.has_shrunk(ctx, attempt, measurement) for measurement in latest)
+    is_miss_unchanged = bool(remaining_misses) and not pods_have_helped
+    if not is_settled(ctx, EFFECT_WINDOWS if is_miss_unchanged else PROBATION_WINDOWS):
+        return experiment
+
+    concluded = replace(
+        experiment,
+        attempt=None,
+        tested=evidence.worst_per_objective((*experiment.tested, *attempt.before, *remaining_misses)),
+        more=pauses.next_pause(ctx, experiment.more),
+        fewer=Pause(),  # pods that are kept are tested for removal without a pause
+    )
+    if pods_have_helped:
+        return concluded
+    return replace(
+        _undo_step(ctx, concluded, attempt),
+        futile=experiment.measured[0].pods_per_rate,
+        began_with=attempt.before[0].pods_per_rate,
+    )
+
+
+def _judge_removed_pods(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
+    """Undo the step if a miss has grown or begun. Otherwise remove the next step, once this one has had its time."""
+    has_had_its_time = is_settled(ctx, EFFECT_WINDOWS)
+    target_of = targets(ctx)
+    for current in experiment.measured:
+        target = target_of[current.objective]
+        if current.value > target:
+            before = measurement_for(attempt.before, current.objective) or current
+            # A clearly worse signal undoes the step at once. A narrow miss may be chance, so it gets the whole time.
+            is_new_miss = has_had_its_time and before.value <= target
+            if evidence.is_clearly_worse(current, before) or is_new_miss:
+                return replace(_undo_step(ctx, experiment, attempt), fewer=pauses.next_pause(ctx, experiment.fewer))
+    if not has_had_its_time:
+        return experiment
+    return _try_fewer_pods(ctx, experiment) or _release_pods(ctx, experiment)
+
+
+# Shared helpers.
+
+
+def _restart_measurement(
+    ctx: DecisionContext, experiment: Experiment, pods_per_rate: float, attempt: Attempt | None = None
+) -> Experiment:
+    """Set the pods and the open step, and discard what was measured before."""
+    return replace(experiment, pods_per_rate=pods_per_rate, attempt=attempt, settled_at=ctx.now, measured=())
+
+
+def _undo_step(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
+    """Return to the pods from before a step."""
+    return _restart_measurement(ctx, experiment, attempt.previous)
+
+
+def _release_pods(ctx: DecisionContext, experiment: Experiment) -> Experiment:
+    """Hold no more pods, so that the load alone sizes the service again."""
+    return _restart_measurement(ctx, experiment, 0.0)
+
+
+def _end_of_current_runs(ctx: DecisionContext) -> float:
+    """Return the Unix time at which a typical run that starts now ends. Only then do the signals count it."""
+    return ctx.now + ctx.amount(SignalName.SERVICE_TIME)
+
+
+def _mean_running_runs(ctx: DecisionContext) -> float:
+    """Return the mean of the runs in flight over the last scrapes."""
+    return fmean(work.running for work in ctx.state.work)
+
+
+def _most_useful_pods(ctx: DecisionContext) -> float:
+    """Return the number of pods above which each would be mostly idle."""
+    running_runs = mean_load(ctx) if ctx.has_unknown_capacity else _mean_running_runs(ctx)
+    return running_runs / MIN_CONCURRENCY

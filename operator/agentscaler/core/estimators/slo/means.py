@@ -1,44 +1,91 @@
-"""The mean load and run time of a service, with less noise than a single scrape has."""
+"""What are the rate of runs, the run time and the load of a service, with less noise than one scrape has?
+
+A long average has little noise, but it lags behind a change. A short one is current, but noisy. The rate and the load
+therefore start from a long average, and are then clamped to the range of values that a shorter one allows.
+
+Invariant: the lag of a long average never puts the rate or the load further from the latest data than chance explains.
+
+For example, 2 runs per second that take 10 s each are a load of 20 runs (Little's law). If the last five scrapes show
+18 runs on average, chance explains the difference, and the load is 20. If they show 45, it is at least 45 - 6 = 39.
+"""
 
 from __future__ import annotations
 
 from math import sqrt
 from statistics import fmean
+from typing import NamedTuple
 
-from agentscaler.core.estimators.slo import misses
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
 from agentscaler.core.model.values import last_result
 
-SLOWDOWN = 1.15
-"""A smaller factor in the mean run time is the usual drift of a model provider."""
+SLOWDOWN_FACTOR = 1.15
+"""Runs are slower only if their mean time has grown by more than this factor. Less is the usual drift of a provider."""
+
 RUN_TIME_NOISE = 1.0
-"""The mean of n run times is rarely off by more than this share, divided by the square root of n."""
+"""The mean of n run times is rarely off by more than this share, divided by sqrt(n)."""
+
+RECENT_WINDOW_SECONDS = 120.0
+"""The window of the signals `serviceTime120` and `requestRate120`."""
+
+
+class _ShorterRate(NamedTuple):
+    """A rate of runs that corrects the five-minute rate after a change of the load."""
+
+    signal: SignalName
+    window_seconds: float
+    allowed_sigmas: float
+    """The standard deviations by which the result may differ from this rate."""
+
+
+_SHORTER_RATES = (
+    _ShorterRate(SignalName.REQUEST_RATE_120, window_seconds=RECENT_WINDOW_SECONDS, allowed_sigmas=1.0),
+    _ShorterRate(SignalName.REQUEST_RATE_60, window_seconds=60.0, allowed_sigmas=3.0),
+)
+"""The corrections, in the order in which they apply. The noisiest rate corrects only a large difference."""
+
+
+@last_result
+def run_rate(ctx: DecisionContext) -> float:
+    """Return the runs per second over five minutes, clamped to what the shorter rates allow; 0 if it is unknown."""
+    rate = ctx.observation.at_least(SignalName.REQUEST_RATE_300)
+    for shorter in _SHORTER_RATES:
+        recent_rate = ctx.observation.at_least(shorter.signal)
+        if recent_rate is None:
+            continue
+        # Runs arrive at random, so a count of n runs has a standard deviation of sqrt(n).
+        standard_deviation = sqrt(max(recent_rate, rate or 0.0, 0.0) / shorter.window_seconds)
+        noise = shorter.allowed_sigmas * standard_deviation
+        rate = min(max(rate or recent_rate, recent_rate - noise), recent_rate + noise)
+    return max(rate or 0.0, 0.0)
 
 
 def run_seconds(ctx: DecisionContext) -> float:
-    """Return the mean run time, or 0 if it is unknown. The pods that can be scraped stand for the others."""
+    """Return the mean run time, or 0 if it is unknown. If some scrapes fail, it is the mean of the other pods."""
     return ctx.observation.at_least(SignalName.SERVICE_TIME) or 0.0
 
 
 def is_slower_than(ctx: DecisionContext, usual_seconds: float) -> bool:
-    """Return whether the latest runs take clearly longer than a usual mean."""
+    """Return whether the latest runs take longer than a usual mean by more than drift and chance explain."""
     recent_seconds = ctx.value(SignalName.SERVICE_TIME_120)
     if not recent_seconds:
-        return run_seconds(ctx) > SLOWDOWN * usual_seconds
-    runs = max(120.0 * ctx.amount(SignalName.REQUEST_RATE_120), 1.0)
-    return recent_seconds > (SLOWDOWN + RUN_TIME_NOISE / sqrt(runs)) * usual_seconds
+        return run_seconds(ctx) > SLOWDOWN_FACTOR * usual_seconds
+    recent_runs = max(RECENT_WINDOW_SECONDS * ctx.amount(SignalName.REQUEST_RATE_120), 1.0)
+    explainable_factor = SLOWDOWN_FACTOR + RUN_TIME_NOISE / sqrt(recent_runs)
+    return recent_seconds > explainable_factor * usual_seconds
 
 
 @last_result
 def mean_load(ctx: DecisionContext) -> float:
-    """Return the mean number of runs in flight.
+    """Return the mean number of runs in flight: their rate times their duration, clamped to what the scrapes allow."""
+    scrapes = ctx.state.work
+    scraped_runs = max(fmean([work.running for work in scrapes] or [0.0]), 0.0)
+    noise = NOISE_SIGMAS * sqrt(scraped_runs / max(len(scrapes), 1))
+    # A scrape that needs a thread of its own never finds all threads busy, so a gauge can be short of one run per pod.
+    has_gauge = not ctx.observation.signal(SignalName.IN_FLIGHT).derived
+    unseen_runs = ctx.serving_pods if has_gauge else 0
+    lowest = scraped_runs - noise
+    highest = scraped_runs + noise + unseen_runs
 
-    The rate of runs times their duration has little noise, but it lags. It counts as far as the last scrapes agree.
-    A scrape that needs a thread of its own never finds all threads busy, so a gauge can be short of one run per pod.
-    """
-    scraped = max(fmean([work.running for work in ctx.state.work] or [0.0]), 0.0)
-    noise = NOISE_SIGMAS * sqrt(scraped / max(len(ctx.state.work), 1))
-    from_rate = misses.run_rate(ctx) * run_seconds(ctx)
-    unseen = 0 if ctx.observation.signal(SignalName.IN_FLIGHT).derived else ctx.serving_pods
-    return min(max(from_rate or scraped, scraped - noise), scraped + noise + unseen)
+    runs_from_rate = run_rate(ctx) * run_seconds(ctx)
+    return min(max(runs_from_rate or scraped_runs, lowest), highest)

@@ -1,216 +1,129 @@
-"""Which objectives are missed, and whether chance explains a difference between two measurements."""
+"""Which objectives does the service miss, and since when?
+
+A *miss* begins as soon as an objective's signal is above its target. It becomes *clear* once chance no longer explains
+it. It ends when the mean of its runs meets the target, or when the signal has not been above the target for a while.
+
+Invariant: only a clear miss is reported, so that noise does not change the status.
+
+For example, the objective allows 1 % of the runs to fail, and a service with 1 run per second begins to fail 3 %. The
+120 runs of one metrics window could do that by chance, so the miss is not clear yet. About a minute after that window,
+it covers enough runs to be clear. If the failures stop, it ends at most 4 minutes after the signal has recovered.
+"""
 
 from __future__ import annotations
 
-from math import asin, exp, hypot, inf, log, sqrt
-
-from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.scrapes import MIN_WAIT_SECONDS
+from agentscaler.core.estimators.slo.crashes import has_crashed, was_killed, watch_crashes
+from agentscaler.core.estimators.slo.hidden_wait import hidden_wait_seconds
+from agentscaler.core.estimators.slo.means import run_rate
+from agentscaler.core.estimators.slo.measurement import SIGNALS, add_to_mean, is_settled, measure_window, targets
+from agentscaler.core.estimators.slo.significance import MIN_RUNS, exceeds, is_above
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Measurement, Miss, Objective
-from agentscaler.core.model.observation import NOISE_SIGMAS, Health, SignalName
+from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import LASTING_SECONDS
-from agentscaler.core.model.values import last_result, replace
+from agentscaler.core.model.values import replace
 
-SIGNALS = {
-    Objective.LATENCY: SignalName.LATENCY,
-    Objective.ERROR_RATE: SignalName.ERROR_RATIO,
-    Objective.MEMORY: SignalName.MEMORY_MAX_BYTES,
-    Objective.QUEUE_WAIT: SignalName.QUEUE_WAIT,
-}
-_UNRESOLVED = (Reason.HISTOGRAM_COARSE, Reason.HISTOGRAM_SATURATED)
-_SHORTER_RATES = ((SignalName.REQUEST_RATE_120, 120.0, 1.0), (SignalName.REQUEST_RATE_60, 60.0, 3.0))
-"""Each with its window, and the standard deviations by which it may differ from the result."""
-QUANTILE_NOISE = 1.2
-"""A high quantile of n run times is off by about this share, divided by the square root of n."""
-MIN_RUNS = 10.0
-"""Fewer runs show no miss."""
-CALM_RUNS = 20.0
-"""At a low rate of runs, a miss of the error objective ends only after this many runs without a failure."""
-HIDDEN_WAIT_SHARE = 0.02
-"""A mean scrape wait below this share of the latency target is the noise of scrapes, and no part of the latency."""
-USUAL_QUANTILE_FACTOR = 2.0
-"""A high quantile of run times is about this multiple of their mean. It stands in for one that buckets do not show."""
-RISE_WINDOWS = 3.0
-"""A miss that keeps growing is measured again at most once in this many metrics windows."""
-CALM_WINDOWS = 2.0
-"""A miss has ended at the latest when the signal has met the objective for this many metrics windows."""
+__all__ = [
+    "SIGNALS",
+    "find",
+    "has_crashed",
+    "hidden_wait_seconds",
+    "missed",
+    "run_rate",
+    "targets",
+    "was_killed",
+    "watch_crashes",
+    "watch_misses",
+]
 
+RECOVERY_WINDOWS = 2.0
+"""A miss ends when its signal has not been above the target for this many metrics windows. One may be good by luck."""
 
-def targets(ctx: DecisionContext) -> dict[Objective, float]:
-    """Return the highest allowed signal of each objective that applies."""
-    given = ctx.policy.objectives
-    found = {
-        Objective.LATENCY: given.latency.target_seconds if given.latency else None,
-        Objective.ERROR_RATE: given.error_ratio,
-        Objective.MEMORY: ctx.memory_budget_bytes,
-        Objective.QUEUE_WAIT: given.queue_wait.target_seconds if given.queue_wait else None,
-    }
-    return {objective: target for objective, target in found.items() if target is not None}
+RECOVERY_RUNS = 20.0
+"""A miss of the error objective also needs the time of this many runs to end. At a low rate, a few windows without a
+failure say nothing."""
+
+WORSENING_WINDOWS = 3.0
+"""A miss that grows restarts its mean at most once in this many metrics windows. Each restart delays the experiment,
+so a miss that keeps growing would otherwise never be tested."""
 
 
 def find(ctx: DecisionContext, objective: Objective) -> Miss | None:
     """Return the miss of one objective, even if chance may still explain it."""
-    return next((each for each in ctx.state.misses if each.measured.objective is objective), None)
+    return next((miss for miss in ctx.state.misses if miss.measured.objective is objective), None)
 
 
 def missed(ctx: DecisionContext) -> tuple[Objective, ...]:
     """Return the objectives that are clearly missed."""
-    return tuple(each.measured.objective for each in ctx.state.misses if each.is_clear)
-
-
-@last_result
-def run_rate(ctx: DecisionContext) -> float:
-    """Return the runs per second over five minutes, as far as the shorter and noisier rates agree."""
-    rate = ctx.observation.at_least(SignalName.REQUEST_RATE_300)
-    for name, seconds, sigmas in _SHORTER_RATES:
-        if (recent := ctx.observation.at_least(name)) is not None:
-            noise = sigmas * sqrt(max(recent, rate or 0.0, 0.0) / seconds)
-            rate = min(max(rate or recent, recent - noise), recent + noise)
-    return max(rate or 0.0, 0.0)
-
-
-def measure(ctx: DecisionContext, objective: Objective) -> Measurement | None:
-    """Return the signal of the last metrics window, or None if it is unknown."""
-    value, rate = ctx.value(SIGNALS[objective]), run_rate(ctx)
-    if objective is Objective.LATENCY and _is_in_bucket_of_target(ctx):
-        value = targets(ctx).get(objective)
-    if objective is Objective.LATENCY and hidden_wait_seconds(ctx):
-        value = _with_hidden_wait(ctx) or value
-    if objective is Objective.MEMORY and was_killed(ctx):  # scrapes rarely catch the peak that kills a pod
-        value = float(ctx.target.memory_limit_bytes or 0)
-    if value is None:
-        return None
-    return Measurement(objective, value, rate * ctx.policy.window_seconds, ctx.serving_pods / rate if rate else 0.0)
-
-
-def hidden_wait_seconds(ctx: DecisionContext) -> float:
-    """Return the mean wait before the agent's own timer starts, or 0 if it does not matter for the latency objective.
-
-    A scrape on the agent's port waits in the same queue as a run.
-    """
-    objective = ctx.policy.objectives.latency
-    wait = ctx.amount(SignalName.SCRAPE_WAIT)
-    if objective is None or ctx.state.capacity.counted:
-        return 0.0
-    return wait if wait >= max(HIDDEN_WAIT_SHARE * objective.target_seconds, MIN_WAIT_SECONDS) else 0.0
-
-
-def _with_hidden_wait(ctx: DecisionContext) -> float | None:
-    """Return the latency quantile that clients see, or None if the agent's timer shows nothing.
-
-    Waits vary widely, so their quantile is several times their mean. The slowest runs are rarely also those that waited
-    longest, so the two excesses over the mean add like independent errors. For example, runs with a mean of 10 s and a
-    p95 of 20 s that wait 3 s on average have a p95 of 10 + 3 + hypot(10, 9) = 26 s.
-    """
-    objective = ctx.policy.objectives.latency
-    wait = hidden_wait_seconds(ctx)
-    # A pod whose scrape has timed out makes these signals Partial.
-    mean_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME)
-    if objective is None or not mean_seconds:
-        return None
-    unresolved_seconds = min(USUAL_QUANTILE_FACTOR * mean_seconds, objective.target_seconds)
-    timed_seconds = ctx.observation.at_least(SignalName.LATENCY) or unresolved_seconds
-    mean_seconds = min(mean_seconds, timed_seconds)
-    wait_quantile = -log(max(1.0 - objective.quantile, 1e-6)) * wait
-    return mean_seconds + wait + hypot(timed_seconds - mean_seconds, wait_quantile)
-
-
-def was_killed(ctx: DecisionContext) -> bool:
-    """Return whether a pod was OOMKilled in the last metrics window."""
-    at = ctx.state.pod_limit.killed_at
-    return at > 0 and ctx.now - at < ctx.policy.window_seconds
-
-
-def watch_crashes(ctx: DecisionContext) -> float:
-    """Return when a pod that had served runs was last seen down after its agent had terminated."""
-    since = ctx.now - CALM_WINDOWS * ctx.policy.window_seconds
-    is_down = any(pod.was_ready and pod.ended_at is not None and pod.ended_at > since for pod in ctx.target.pods)
-    return ctx.now if is_down else ctx.state.crashed_at
-
-
-def has_crashed(ctx: DecisionContext) -> bool:
-    """Return whether an agent has recently crashed. Its counters never show the runs that it lost."""
-    at = ctx.state.crashed_at
-    return at > 0 and ctx.now - at < CALM_WINDOWS * ctx.policy.window_seconds
-
-
-def is_settled(ctx: DecisionContext, windows: float = 1.0) -> bool:
-    """Return whether this many metrics windows have passed since the load per pod was last disturbed."""
-    return ctx.now - ctx.state.experiment.settled_at >= windows * ctx.policy.window_seconds
-
-
-def merged(ctx: DecisionContext, old: Measurement | None, window: Measurement) -> Measurement:
-    """Add the runs since the last decision to a mean."""
-    if old is None or old.runs <= 0 or not is_settled(ctx):
-        return window
-    added = window.runs * ctx.elapsed / ctx.policy.window_seconds
-    runs = old.runs * exp(-ctx.elapsed / LASTING_SECONDS) + added
-    return Measurement(
-        old.objective,
-        old.value + (window.value - old.value) * added / runs,
-        runs,
-        old.pods_per_rate + (window.pods_per_rate - old.pods_per_rate) * added / runs,
-    )
-
-
-def exceeds(high: Measurement, low: Measurement) -> bool:
-    """Return whether one measurement is above another by more than chance explains."""
-    if min(high.runs, low.runs) < MIN_RUNS:
-        return False
-    return _scaled(high) - _scaled(low) > NOISE_SIGMAS * sqrt(1.0 / high.runs + 1.0 / low.runs)
-
-
-def is_above(measured: Measurement, target: float) -> bool:
-    """Return whether a measurement is above a target by more than chance explains."""
-    return exceeds(measured, replace(measured, value=target, runs=inf))
+    return tuple(miss.measured.objective for miss in ctx.state.misses if miss.is_clear)
 
 
 def watch_misses(ctx: DecisionContext) -> tuple[Miss, ...]:
-    """Begin, continue or end the miss of each objective."""
-    return tuple(filter(None, (_watch(ctx, objective, target) for objective, target in targets(ctx).items())))
+    """Begin, continue or end the miss of each objective, and return the misses that remain."""
+    updated = (_update_miss(ctx, objective, target) for objective, target in targets(ctx).items())
+    return tuple(miss for miss in updated if miss is not None)
 
 
-def _watch(ctx: DecisionContext, objective: Objective, target: float) -> Miss | None:
-    old, window = find(ctx, objective), measure(ctx, objective)
-    is_high = window is not None and window.value > target
-    if not is_high and (old is None or not 0 <= ctx.now - old.seen_at < _calm_seconds(ctx, objective)):
+def _update_miss(ctx: DecisionContext, objective: Objective, target: float) -> Miss | None:
+    """Return the miss of one objective after this pass, or None if it has none."""
+    miss = find(ctx, objective)
+    window = measure_window(ctx, objective)
+    is_above_target = window is not None and window.value > target
+    if not is_above_target and (miss is None or _has_expired(ctx, miss)):
         return None
     if window is None:
-        return old
-    miss = old or Miss(window, ctx.now, ctx.now, ctx.now, ctx.target.replicas)
-    miss = replace(miss, seen_at=ctx.now) if is_high else miss
-    if objective is Objective.MEMORY:  # there is no mean of peaks to judge, so the miss has to recur
-        return replace(miss, is_clear=was_killed(ctx) or miss.seen_at - miss.since >= ctx.policy.window_seconds / 2)
-    may_rise = ctx.now - miss.changed_at >= RISE_WINDOWS * ctx.policy.window_seconds
-    if exceeds(miss.measured, window) or (may_rise and exceeds(window, miss.measured)):
+        return miss
+    if miss is None:
+        miss = Miss(measured=window, since=ctx.now, seen_at=ctx.now, changed_at=ctx.now, replicas=ctx.target.replicas)
+    elif is_above_target:
+        miss = replace(miss, seen_at=ctx.now)
+    if objective is Objective.MEMORY:
+        return _judge_memory_miss(ctx, miss)
+    return _judge_mean(ctx, miss, window, target)
+
+
+def _has_expired(ctx: DecisionContext, miss: Miss) -> bool:
+    """Return whether the signal was last above its target too long ago for the miss to continue."""
+    return not 0 <= ctx.now - miss.seen_at < _recovery_seconds(ctx, miss.measured.objective)
+
+
+def _recovery_seconds(ctx: DecisionContext, objective: Objective) -> float:
+    """Return how long a miss continues after its signal was last above the target."""
+    seconds = RECOVERY_WINDOWS * ctx.policy.window_seconds
+    runs_per_second = ctx.amount(SignalName.REQUEST_RATE_600)
+    if objective is not Objective.ERROR_RATE or runs_per_second <= 0:
+        return seconds
+    seconds_for_enough_runs = min(RECOVERY_RUNS / runs_per_second, LASTING_SECONDS)
+    return max(seconds, seconds_for_enough_runs)
+
+
+def _judge_memory_miss(ctx: DecisionContext, miss: Miss) -> Miss:
+    """Mark a miss of the memory objective as clear after an OOM kill, or if it recurs half a metrics window later.
+
+    The signal is the peak of one pod, and no mean over runs, so the test of significance does not apply.
+    """
+    has_recurred = miss.seen_at - miss.since >= ctx.policy.window_seconds / 2
+    return replace(miss, is_clear=was_killed(ctx) or has_recurred)
+
+
+def _judge_mean(ctx: DecisionContext, miss: Miss, window: Measurement, target: float) -> Miss | None:
+    """Add the last window to the mean of a miss. Return None if that mean shows that the miss has ended."""
+    if _has_changed_size(ctx, miss, window):
         miss = replace(miss, changed_at=ctx.now)
-    # In the first window after a change, the signal is still mixed with the runs before it.
-    is_new = ctx.now - miss.changed_at <= ctx.policy.window_seconds
-    mean = window if is_new else merged(ctx, miss.measured, window)
-    may_be_luck = miss.is_clear and is_new and is_settled(ctx)  # one good window, and no step that explains it
-    is_too_early = objective is Objective.ERROR_RATE and mean.runs < MIN_RUNS
-    if mean.value <= target and not may_be_luck and not is_too_early:
+    # In the first window after a change, the signal still includes earlier runs. The mean starts after that window.
+    is_first_window = ctx.now - miss.changed_at <= ctx.policy.window_seconds
+    mean = window if is_first_window else add_to_mean(ctx, miss.measured, window)
+
+    # One good window does not end a clear miss, unless a recent step or the end of a burst explains the improvement.
+    may_be_luck = miss.is_clear and is_first_window and is_settled(ctx)
+    has_too_few_runs = window.objective is Objective.ERROR_RATE and mean.runs < MIN_RUNS
+    if mean.value <= target and not may_be_luck and not has_too_few_runs:
         return None
     return replace(miss, measured=mean, is_clear=miss.is_clear or is_above(mean, target))
 
 
-def _calm_seconds(ctx: DecisionContext, objective: Objective) -> float:
-    """Return how long a signal has to meet its objective to end a miss."""
-    seconds, rate = CALM_WINDOWS * ctx.policy.window_seconds, ctx.amount(SignalName.REQUEST_RATE_600)
-    if objective is not Objective.ERROR_RATE or rate <= 0:
-        return seconds
-    return max(seconds, min(CALM_RUNS / rate, LASTING_SECONDS))
-
-
-def _scaled(measured: Measurement) -> float:
-    """Return the value on a scale on which the standard deviation of n runs is 1 / sqrt(n)."""
-    if measured.objective is Objective.ERROR_RATE:
-        return 2.0 * asin(sqrt(min(max(measured.value, 0.0), 1.0)))
-    return log(max(measured.value, 1e-6)) / QUANTILE_NOISE
-
-
-def _is_in_bucket_of_target(ctx: DecisionContext) -> bool:
-    """Return whether latency shares a wide histogram bucket with its target, so that no miss is plain."""
-    is_invalid = ctx.observation.signal(SignalName.LATENCY).health is Health.INVALID
-    return is_invalid and any(reason in _UNRESOLVED for reason, _ in ctx.observation.problems)
+def _has_changed_size(ctx: DecisionContext, miss: Miss, window: Measurement) -> bool:
+    """Return whether the last window is significantly better or worse than the mean, which then has to restart."""
+    has_improved = exceeds(miss.measured, window)
+    may_count_as_worse = ctx.now - miss.changed_at >= WORSENING_WINDOWS * ctx.policy.window_seconds
+    return has_improved or (may_count_as_worse and exceeds(window, miss.measured))

@@ -1,4 +1,12 @@
-"""The growing pause between two tests of the same kind, so that a settled service is rarely disturbed."""
+"""How long does the operator wait before it repeats a test?
+
+A test with more pods costs money, and one with fewer pods may hurt clients. Each repetition is therefore followed by a
+longer pause, so that a settled service is rarely disturbed.
+
+Invariant: a pause is bounded, so the operator still notices when a service has changed.
+
+For example, with the default metrics window, the pauses after consecutive tests are 1 hour, 3 hours, and then 6 hours.
+"""
 
 from __future__ import annotations
 
@@ -6,20 +14,23 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Pause
 
 FIRST_PAUSE_WINDOWS = 30.0
-"""The first pause, in metrics windows. It is an hour by default."""
-GROWTH = 3.0
-"""The factor by which each further pause is longer."""
+"""The first pause, in metrics windows. That is an hour by default, which is several times the length of a test."""
+
+GROWTH_FACTOR = 3.0
+"""The factor by which each further pause is longer. By default, the third pause has the maximum length."""
+
 MAX_PAUSE_SECONDS = 6 * 3600.0
 """The longest pause. A service that has changed is still tested several times a day."""
 
 
 def is_over(ctx: DecisionContext, pause: Pause) -> bool:
-    """Return whether the next test may start."""
+    """Return whether the next test may start. A pause also ends if the clock moves back to before its start."""
     return not 0 <= ctx.now - pause.at < pause.seconds
 
 
-def longer(ctx: DecisionContext, last: Pause) -> Pause:
-    """Return the next pause. After a long time without a test, it is the shortest again."""
-    is_repeated = ctx.now - last.at < GROWTH * last.seconds
-    seconds = GROWTH * last.seconds if is_repeated else FIRST_PAUSE_WINDOWS * ctx.policy.window_seconds
-    return Pause(ctx.now, min(seconds, MAX_PAUSE_SECONDS))
+def next_pause(ctx: DecisionContext, previous: Pause) -> Pause:
+    """Return a pause that starts now. It is longer than the previous one, unless that was long ago."""
+    grown_seconds = GROWTH_FACTOR * previous.seconds
+    is_repetition = ctx.now - previous.at < grown_seconds
+    seconds = grown_seconds if is_repetition else FIRST_PAUSE_WINDOWS * ctx.policy.window_seconds
+    return Pause(at=ctx.now, seconds=min(seconds, MAX_PAUSE_SECONDS))

@@ -1,0 +1,98 @@
+"""Has the service had enough headroom, judging by the runs that waited too long?
+
+A run is *late* if it waits in a queue for longer than the target of the queue-wait objective. This module counts the
+late runs of about the last day, and compares them with the number that the operator aims for. The headroom and the
+scale-in stabilization window grow and shrink with that ratio.
+
+Invariant: runs that are late during a provider outage do not count, because headroom would not have helped them.
+
+For example, an objective for the p95 allows 5 % of the runs to be late, and the operator aims for 3.5 %. A new service
+starts as if it had met that aim for an hour. If 7 % of the runs of its first real hour are late, the mean of both hours
+is 5.25 %, and the ratio is about 1.5. If no run is late, the ratio falls to about 0.5.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import QuantileObjective
+from agentscaler.core.model.state import Lateness
+
+HALF_LIFE_SECONDS = 24 * 3600.0
+"""The half-life of the counts. With a day, the bursts of one working day still count on the next morning."""
+
+AIMED_SHARE = 0.7
+"""The share of the allowed late runs that the operator aims for. The rest is left for unforeseen load."""
+
+PRIOR_SECONDS = 3600.0
+"""The count starts as if the aim had been met for this long, so that one bad first minute does not dominate it."""
+
+CAUTION = 2.0
+"""The largest factor by which late runs change the headroom, in either direction.
+
+Headroom grows to at most this multiple after many late runs. It shrinks by the same factor if no run is late, which
+makes a smooth load cheaper.
+"""
+
+MAX_ESTIMATED_LATE_SHARE = 0.5
+"""The highest share of late runs that is inferred from a quantile. One quantile says little about most of the runs."""
+
+
+def caution(ctx: DecisionContext) -> float:
+    """Return the late runs divided by the number that the operator aims for. Above 1, the service needs more headroom.
+
+    The ratio is 1 for a new service, and without a queue-wait objective or metric. It is at least `1 / CAUTION`. It has
+    no upper bound, because each caller applies its own.
+    """
+    objective = ctx.policy.objectives.queue_wait
+    lateness = ctx.state.lateness
+    if objective is None or not lateness.seconds:
+        return 1.0
+    aimed_late_share = AIMED_SHARE * (1.0 - objective.quantile)
+    prior_runs = PRIOR_SECONDS * lateness.runs / lateness.seconds
+    aimed_late_runs = aimed_late_share * (lateness.runs + prior_runs)
+    late_runs = lateness.late + aimed_late_share * prior_runs
+    return max(1.0 / CAUTION, late_runs / aimed_late_runs) if aimed_late_runs > 0 else 1.0
+
+
+def count_late(ctx: DecisionContext) -> Lateness:
+    """Add the runs since the last decision to the counts, and let the earlier ones decay."""
+    previous = ctx.state.lateness
+    objective = ctx.policy.objectives.queue_wait
+    runs_per_second = ctx.value(SignalName.REQUEST_RATE_60)
+    wait_seconds = ctx.value(SignalName.QUEUE_WAIT)
+    is_provider_outage = bool(ctx.state.replicas_before_outage)
+    if objective is None or runs_per_second is None or wait_seconds is None or is_provider_outage:
+        return previous
+
+    late_share = ctx.value(SignalName.LATE_RATIO)
+    if late_share is None:
+        late_share = _estimate_late_share(objective, wait_seconds)
+    is_missed = late_share > 1.0 - objective.quantile
+    # The same late runs stay in the signal for a whole metrics window, so misses within one window are one episode.
+    was_just_missed = 0 <= ctx.now - previous.late_at < ctx.policy.window_seconds
+    new_episodes = 1 if is_missed and not was_just_missed else 0
+
+    decay = 0.5 ** (ctx.elapsed / HALF_LIFE_SECONDS)
+    new_runs = runs_per_second * ctx.elapsed
+    # If the observation stands for several passes, the time of the earlier ones has already decayed a little.
+    new_seconds = ctx.sample_weight(decay) * ctx.elapsed / ctx.passes
+    return Lateness(
+        runs=previous.runs * decay + new_runs,
+        late=previous.late * decay + late_share * new_runs,
+        seconds=previous.seconds * decay + new_seconds,
+        episodes=previous.episodes * decay + new_episodes,
+        late_at=ctx.now if is_missed else previous.late_at,
+    )
+
+
+def _estimate_late_share(objective: QuantileObjective, wait_seconds: float) -> float:
+    """Estimate the share of late runs from the quantile of the wait, if no histogram bucket ends at the target.
+
+    The estimate is zero while the quantile meets its target. Above the target, it assumes a power-law tail: a p95 of
+    twice the target means that 4 times 5 % of the runs are late. That is too low if a backlog made many runs late.
+    """
+    multiple_of_target = wait_seconds / objective.target_seconds
+    if multiple_of_target > 1.0:
+        return min((1.0 - objective.quantile) * multiple_of_target * multiple_of_target, MAX_ESTIMATED_LATE_SHARE)
+    return 0.0

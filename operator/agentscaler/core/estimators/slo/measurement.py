@@ -1,0 +1,106 @@
+"""What is the value of each objective's signal, and how many runs is it based on?
+
+One metrics window often has too few runs to show a small miss. Consecutive windows are therefore merged into one mean,
+whose noise falls as its runs add up.
+
+Invariant: a mean never mixes the runs from before and after a disturbance, such as a step of the experiment or a burst.
+
+For example, at 1 run per second, a window of 120 s measures 120 runs. Each further decision, 15 s later, adds 15 runs.
+If the mean error rate of the 120 runs was 2 %, and the next window shows 11 %, the mean of the 135 runs is 3 %.
+"""
+
+from __future__ import annotations
+
+from math import exp
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.slo.crashes import was_killed
+from agentscaler.core.estimators.slo.hidden_wait import hidden_wait_seconds, latency_with_hidden_wait
+from agentscaler.core.estimators.slo.means import run_rate
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.experiment import Measurement, Objective
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.state import LASTING_SECONDS
+
+SIGNALS = {
+    Objective.LATENCY: SignalName.LATENCY,
+    Objective.ERROR_RATE: SignalName.ERROR_RATIO,
+    Objective.MEMORY: SignalName.MEMORY_MAX_BYTES,
+    Objective.QUEUE_WAIT: SignalName.QUEUE_WAIT,
+}
+"""The signal that is compared with the target of each objective."""
+
+_BUCKET_PROBLEMS = (Reason.HISTOGRAM_COARSE, Reason.HISTOGRAM_SATURATED)
+"""The reasons for which a histogram cannot show on which side of its target a quantile is."""
+
+
+def targets(ctx: DecisionContext) -> dict[Objective, float]:
+    """Return the highest allowed value of each objective that applies, in the unit of its signal."""
+    objectives = ctx.policy.objectives
+    optional_targets = {
+        Objective.LATENCY: objectives.latency.target_seconds if objectives.latency else None,
+        Objective.ERROR_RATE: objectives.error_ratio,
+        Objective.MEMORY: ctx.memory_budget_bytes,
+        Objective.QUEUE_WAIT: objectives.queue_wait.target_seconds if objectives.queue_wait else None,
+    }
+    return {objective: target for objective, target in optional_targets.items() if target is not None}
+
+
+def measure_window(ctx: DecisionContext, objective: Objective) -> Measurement | None:
+    """Return the measurement of the last metrics window, or None if the objective's signal is unknown."""
+    value = _current_value(ctx, objective)
+    if value is None:
+        return None
+    runs_per_second = run_rate(ctx)
+    return Measurement(
+        objective=objective,
+        value=value,
+        runs=runs_per_second * ctx.policy.window_seconds,
+        pods_per_rate=ctx.serving_pods / runs_per_second if runs_per_second else 0.0,
+    )
+
+
+def is_settled(ctx: DecisionContext, windows: float = 1.0) -> bool:
+    """Return whether this many metrics windows have passed since the load per pod was last disturbed."""
+    return ctx.now - ctx.state.experiment.settled_at >= windows * ctx.policy.window_seconds
+
+
+def add_to_mean(ctx: DecisionContext, mean: Measurement | None, window: Measurement) -> Measurement:
+    """Return the mean with the runs since the last decision. After a disturbance, it restarts from the last window."""
+    if mean is None or mean.runs <= 0 or not is_settled(ctx):
+        return window
+    # Consecutive windows overlap, so only the part since the last decision is new.
+    new_runs = window.runs * ctx.elapsed / ctx.policy.window_seconds
+    total_runs = mean.runs * exp(-ctx.elapsed / LASTING_SECONDS) + new_runs
+    return Measurement(
+        objective=mean.objective,
+        value=mean.value + (window.value - mean.value) * new_runs / total_runs,
+        runs=total_runs,
+        pods_per_rate=mean.pods_per_rate + (window.pods_per_rate - mean.pods_per_rate) * new_runs / total_runs,
+    )
+
+
+def _current_value(ctx: DecisionContext, objective: Objective) -> float | None:
+    """Return the objective's signal, corrected for what the signal is known to omit."""
+    if objective is Objective.LATENCY:
+        return _current_latency(ctx)
+    if objective is Objective.MEMORY and was_killed(ctx):
+        # Scrapes rarely catch the peak that kills a pod, but the kill shows that it reached the limit.
+        return float(ctx.target.memory_limit_bytes or 0)
+    return ctx.value(SIGNALS[objective])
+
+
+def _current_latency(ctx: DecisionContext) -> float | None:
+    """Return the latency quantile that clients see, in seconds, or None if it is unknown."""
+    seconds = ctx.value(SignalName.LATENCY)
+    if _shares_bucket_with_target(ctx):
+        seconds = targets(ctx).get(Objective.LATENCY)  # no miss can be shown, so the objective counts as just met
+    if hidden_wait_seconds(ctx):
+        return latency_with_hidden_wait(ctx) or seconds
+    return seconds
+
+
+def _shares_bucket_with_target(ctx: DecisionContext) -> bool:
+    """Return whether the latency and its target fall into the same wide histogram bucket."""
+    is_invalid = ctx.observation.signal(SignalName.LATENCY).health is Health.INVALID
+    return is_invalid and any(reason in _BUCKET_PROBLEMS for reason, _ in ctx.observation.problems)
