@@ -1,4 +1,7 @@
-"""The inputs of one decision: everything that the sizing functions and the guards may read."""
+"""The inputs of one decision, bundled in one value that every estimator, sizing rule and constraint receives as `ctx`.
+
+The properties of the context answer the simple questions that many rules share, such as how many pods serve runs.
+"""
 
 from __future__ import annotations
 
@@ -13,6 +16,12 @@ from agentscaler.core.model.settings import SettingName, Settings, describe
 from agentscaler.core.model.state import ControllerState, Work
 from agentscaler.core.model.target import Target
 
+DEFAULT_WAIT_TARGET_SECONDS = 5.0
+"""The acceptable wait in a queue without a queue-wait objective. A queue that takes longer to drain is a surge."""
+
+_SIGNS_OF_SETTINGS = (SignalName.APPLIED_GENERATION, SignalName.CACHE_BYTES, SignalName.BREAKER_STATE)
+"""A pod that exports any of these signals is known to have tunable settings."""
+
 
 class Knowledge(StrEnum):
     """How much of the load the signals of this pass show."""
@@ -22,38 +31,53 @@ class Knowledge(StrEnum):
     PARTIAL = "Partial"
     """Only a lower bound of the load is known, so capacity may only grow."""
     UNKNOWN = "Unknown"
+    """Not even a lower bound of the load is known, for example because a query has failed."""
     DEAD = "Dead"
     """Scrape targets exist, and all of them are down."""
     EXTERNAL = "External"
-    """No pod exports its runs, and none is expected to. At least a lower bound of the queue's totals is known."""
+    """The service is sized by its queue. No pod exports its runs, and none is expected to, but at least a lower bound
+    of the queue's totals is known."""
 
 
 @dataclass(frozen=True)
 class DecisionContext:
-    """One object at one moment. After `build_context`, `state` includes what this pass has learned."""
+    """One object at one moment. `learn.build_context` creates it."""
 
     policy: Policy
+    """What the user wants, with the bounds of any schedule that applies now."""
     target: Target
+    """What Kubernetes reports about the workload."""
     observation: Observation
+    """The signals of this pass."""
     state: ControllerState
+    """What the operator has learned. After `build_context`, that includes this pass."""
     now: float
+    """The Unix time of the decision."""
     elapsed: float
-    """Seconds since the last decision, at most one rate window for each pass: nothing is known of earlier times."""
+    """The seconds since the last decision. Each pass counts with at most `RATE_SECONDS`, because the rates say nothing
+    about earlier times."""
     value: Callable[[SignalName], float | None]
-    """Returns the value of a signal if it is trusted, else None."""
+    """A function that returns the value of a signal if it is trusted, and otherwise None."""
     knowledge: Knowledge
+    """How much of the load the signals show."""
     live: Settings
+    """The settings that are applied now."""
     current: Settings
-    """`live` holds the applied settings. `current` is the same, except for a `spec.replicas` that has just changed."""
+    """The settings from which this decision starts. They equal `live`, unless the user has just changed
+    `spec.replicas`, and then have that count."""
     passes: int = 1
-    """The passes that the observation stands for. An estimator that counts samples must count this many."""
+    """The number of passes that the observation stands for. It exceeds 1 only for an unused service, whose passes
+    repeat a decision (see `rest`). An estimator that counts samples must count this many."""
 
     def amount(self, name: SignalName) -> float:
-        """Return the trusted value of a signal, or 0 if it is unknown."""
+        """Return the trusted value of a signal, or 0 if it is unknown. Use `value` where the difference matters."""
         return self.value(name) or 0.0
 
     def sample_weight(self, decay: float) -> float:
-        """Return the weight of the observation in a sum of samples that has decayed by this factor over `elapsed`."""
+        """Return the weight of the observation in a sum of samples that has decayed by this factor over `elapsed`.
+
+        Each of the `passes` is one sample. The newest has the weight 1, and each earlier one has decayed for its age.
+        """
         if self.passes == 1:
             return 1.0
         return float(sum(decay ** (age / self.passes) for age in range(self.passes)))
@@ -61,7 +85,9 @@ class DecisionContext:
     @property
     def work(self) -> Work | None:
         """The load in the pods, or None if it is unknown. It is valid only after `measure_work` has run."""
-        return None if self.is_load_unknown or self.knowledge is Knowledge.EXTERNAL else self.state.work[-1]
+        if self.is_load_unknown or self.knowledge is Knowledge.EXTERNAL:
+            return None
+        return self.state.work[-1]
 
     @property
     def is_load_unknown(self) -> bool:
@@ -77,14 +103,15 @@ class DecisionContext:
     @property
     def is_stopped(self) -> bool:
         """Whether the user wants no pods: `spec.replicas` is 0, or the Deployment was scaled to zero by hand."""
-        return self.policy.replicas.manual == 0 or (self.state.stopped and self.policy.replicas.mode is Mode.AUTO)
+        replicas = self.policy.replicas
+        return replicas.manual == 0 or (self.state.stopped and replicas.mode is Mode.AUTO)
 
     def has_setting(self, setting: SettingName) -> bool:
         """Return whether the workload is known or assumed to have a setting."""
-        if setting not in self.policy.unconfirmed or describe(self.live, setting) is not None:
+        if setting not in self.policy.unconfirmed:
             return True
-        signs = (SignalName.APPLIED_GENERATION, SignalName.CACHE_BYTES, SignalName.BREAKER_STATE)
-        return any(self.value(name) is not None for name in signs)
+        has_been_given_a_value = describe(self.live, setting) is not None
+        return has_been_given_a_value or any(self.value(name) is not None for name in _SIGNS_OF_SETTINGS)
 
     @property
     def is_paused(self) -> bool:
@@ -103,42 +130,50 @@ class DecisionContext:
 
     @property
     def wait_target_seconds(self) -> float:
-        """The longest acceptable wait in the queue, which is 5 s without an objective."""
+        """The longest acceptable wait in the queue."""
         objective = self.policy.objectives.queue_wait
-        return objective.target_seconds if objective else 5.0
+        return objective.target_seconds if objective else DEFAULT_WAIT_TARGET_SECONDS
 
     @property
     def duration_variance(self) -> float:
-        """The relative variance of run durations, from the mean and median of a log-normal fit; 1 if unknown."""
-        mean, low, below = self.value(SignalName.SERVICE_TIME), 0.0, 0.0
-        for high, share in self.observation.service_buckets if mean else ():
-            if share >= 0.5 and 0 < high < inf:
-                skew = (mean or 0.0) / (low + (high - low) * (0.5 - below) / (share - below))
-                return max(skew * skew - 1.0, 0.0)
-            low, below = high, share
-        return 1.0
+        """The variance of run durations, divided by the square of their mean; 1 if it is unknown.
+
+        Durations are taken to be log-normal, for which this is (mean / median)^2 - 1. For example, a mean of 12 s and a
+        median of 10 s give 0.44. The default is the value of exponentially distributed durations.
+        """
+        mean_seconds = self.value(SignalName.SERVICE_TIME)
+        if not mean_seconds:
+            return 1.0
+        median_seconds = _median_seconds(self.observation.service_buckets)
+        if median_seconds is None:
+            return 1.0
+        mean_over_median = mean_seconds / median_seconds
+        return max(mean_over_median * mean_over_median - 1.0, 0.0)
 
     @property
     def applied_workers(self) -> int:
-        """The concurrency limit of the pods: the value last set, else the reported one, else 0."""
+        """The concurrency limit of the pods: the one last set, or else the one that they report; 0 without either."""
         return self.live.workers or int(self.amount(SignalName.WORKER_LIMIT))
 
     @property
     def has_worker_limit(self) -> bool:
         """Whether pods report a limit on their runs, or the operator sets one."""
         signal = self.observation.signal(SignalName.WORKER_LIMIT)
-        is_unread = signal.health is not Health.EMPTY and self.state.capacity.counted is not False
-        is_set = self.policy.workers.mode is Mode.AUTO and self.live.workers is not None
-        return signal.value is not None or is_unread or is_set
+        is_reported = signal.value is not None
+        # A failed query does not show that there is no limit, unless the pods are known to lack the cohort counters.
+        may_be_reported = signal.health is not Health.EMPTY and self.state.capacity.counted is not False
+        is_set_by_operator = self.policy.workers.mode is Mode.AUTO and self.live.workers is not None
+        return is_reported or may_be_reported or is_set_by_operator
 
     @property
     def has_unknown_capacity(self) -> bool:
         """Whether only the agent's own metrics say how many runs a pod can serve.
 
-        The pods then export no cohort counters and no worker limit, and the user has not set `workers.initial`.
+        The pods then export no cohort counters and no worker limit. The user has not stated their capacity either, with
+        `workers.initial` or with the target of a queue. `estimators.own_metrics` sizes such pods.
         """
-        is_stated = self.policy.workers.initial is not None or self.policy.replicas.queue is not None
-        return not (self.state.capacity.counted or is_stated or self.has_worker_limit)
+        is_stated_by_user = self.policy.workers.initial is not None or self.policy.replicas.queue is not None
+        return not (self.state.capacity.counted or is_stated_by_user or self.has_worker_limit)
 
     @property
     def limits_runs(self) -> bool:
@@ -148,17 +183,36 @@ class DecisionContext:
     @property
     def serving_pods(self) -> int:
         """The number of pods that share the load, at least 1. In a rollout, it includes the pods of old ReplicaSets."""
-        old = int(self.value(SignalName.PODS_REPORTING) or self.target.replicas) if self.target.rolling_out else 0
-        return max(self.target.ready_replicas, old, 1)
+        if not self.target.rolling_out:
+            return max(self.target.ready_replicas, 1)
+        pods_of_all_revisions = int(self.value(SignalName.PODS_REPORTING) or self.target.replicas)
+        return max(self.target.ready_replicas, pods_of_all_revisions, 1)
 
     @property
     def memory_budget_bytes(self) -> float | None:
         """The memory that the objective allows a pod to use, or None without a memory limit or an objective."""
-        ratio, limit = self.policy.objectives.memory_ratio, self.target.memory_limit_bytes
-        return ratio * limit if ratio is not None and limit is not None else None
+        allowed_share = self.policy.objectives.memory_ratio
+        limit_bytes = self.target.memory_limit_bytes
+        if allowed_share is None or limit_bytes is None:
+            return None
+        return allowed_share * limit_bytes
 
     @property
     def bytes_above_objective(self) -> float:
         """The amount by which the largest pod exceeds the memory objective, or 0 if that is unknown."""
-        budget = self.memory_budget_bytes
-        return 0.0 if budget is None else max(self.amount(SignalName.MEMORY_MAX_BYTES) - budget, 0.0)
+        budget_bytes = self.memory_budget_bytes
+        if budget_bytes is None:
+            return 0.0
+        return max(self.amount(SignalName.MEMORY_MAX_BYTES) - budget_bytes, 0.0)
+
+
+def _median_seconds(buckets: tuple[tuple[float, float], ...]) -> float | None:
+    """Interpolate the median of `Observation.service_buckets`. Return None if it is above the last finite bound."""
+    lower_bound = 0.0
+    lower_share = 0.0
+    for upper_bound, upper_share in buckets:
+        if upper_share >= 0.5 and 0 < upper_bound < inf:
+            return lower_bound + (upper_bound - lower_bound) * (0.5 - lower_share) / (upper_share - lower_share)
+        lower_bound = upper_bound
+        lower_share = upper_share
+    return None

@@ -11,32 +11,49 @@ from agentscaler.core.model.state import ControllerState, Work
 
 
 class Diagnosis(StrEnum):
-    """The current bottleneck of the service, or its state if it has none."""
+    """The current bottleneck of the service, or its state if it has none. `explanation.report` chooses one."""
 
     STEADY = "Steady"
+    """The pods keep up with the load, and are not clearly too many."""
     IDLE = "Idle"
+    """The service has no runs."""
     UNKNOWN = "Unknown"
+    """The metrics do not show the load."""
     DEAD = "Dead"
+    """All scrape targets are down."""
     WORKER_BOUND = "WorkerBound"
+    """Runs queue for too long, and more workers would fit into each pod."""
     REPLICA_BOUND = "ReplicaBound"
+    """Runs queue for too long, and only more pods can help."""
     DEPENDENCY_BOUND = "DependencyBound"
+    """The model provider or another bottleneck that all pods share holds the runs up."""
     MEMORY_BOUND = "MemoryBound"
+    """A pod uses more memory than the objective allows."""
     OVERSIZED = "Oversized"
+    """The pods have far more capacity than the load needs."""
     UNEVEN = "Uneven"
+    """Runs queue at some pods while others are idle."""
     SLOW = "Slow"
+    """Runs pile up inside the agent, or pods hold more runs than their concurrency ceiling."""
     DEGRADED = "Degraded"
+    """The pods keep up with the load, but an objective is missed or an agent has crashed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One change to a proposed setting, and the rule or limit that made it."""
+    """One change to a proposed setting. The steps of a decision show how each setting got its value."""
 
     rule: str
+    """The name of the rule or limit that made the change."""
     knob: SettingName
+    """The setting that changed. Decision records store this field, so it keeps its name."""
     before: int | str | None
+    """The value before the step, as `settings.describe` returns it."""
     after: int | str | None
+    """The value after the step."""
     reason: Reason
     message: str
+    """The explanation for the user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,27 +61,30 @@ class BindingLimit:
     """A constraint that holds a setting away from what the load needs."""
 
     knob: SettingName
+    """The setting that is held."""
     limit: str
+    """The label of the constraint, as `explain` prints it."""
     value: int
     """The value of the setting under this constraint."""
     reason: Reason
     message: str
+    """The explanation for the user."""
 
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The result of `decide`.
-
-    `settings` holds the values to apply. It differs from `current` only for settings in Auto mode that are not paused,
-    and for settings in other modes whose value the user wrote. `recommended` holds the values that would apply if every
-    setting were in Auto mode.
-    """
+    """The result of `decide`: the new settings, their explanation, and the state for the next decision."""
 
     current: Settings
+    """The settings that were applied before this decision."""
     settings: Settings
+    """The settings to apply. One differs from `current` only if it is in Auto mode and not paused, or if the user wrote
+    its value."""
     recommended: Settings
+    """The settings that would apply if every setting were in Auto mode."""
     diagnosis: Diagnosis
     steps: tuple[Step, ...]
+    """How the proposed settings changed, in order."""
     conditions: tuple[Condition, ...]
     """The conditions that follow from the decision alone."""
     state: ControllerState
@@ -84,30 +104,34 @@ class Decision:
     needed: int | None = None
     """The replicas that the load needs before any constraint applies; None if that is unknown."""
     kept: tuple[BindingLimit, ...] = ()
-    """For each setting, the binding constraint, followed by those that would bind without it."""
+    """For each setting, the constraint that determines its value, followed by those that would do so without it."""
     ordered: bool | None = None
     """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""
     from_queue: bool | None = None
     """True if no pod exports its runs and the count follows the queue. A scale-in then needs no per-pod numbers."""
     horizon_seconds: int | None = None
-    """The horizon with which the pods should count cohorts; None for their default."""
+    """The time after its admission at which the pods should count a run (see `cohort`); None for their default."""
     preferred_runs: int | None = None
     """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
     trial_runs: int | None = None
     """The concurrency up to which one pod, the scout, should take new runs first; None if there is nothing to test.
     Decision records store this field, so it keeps its name."""
     extra_runs: int | None = None
-    """The most runs that a gate may start above its workers; None unless memory allows fewer than its default."""
+    """The most runs that a gate may start above its workers to end a deadlock of nested runs. It is None unless memory
+    allows fewer than the gate's default."""
     standby: bool | None = None
-    """True if the standby must run."""
+    """True if the standby must run. That is the gate that holds requests while the service has no pods."""
     leaving_pod: str | None = None
     """The leaking pod that this scale-in is to remove, instead of the idlest one."""
 
     @property
     def leaving_pods(self) -> tuple[str, ...]:
-        """That pod, and those that are replaced together with it."""
+        """The names of all leaking pods to remove: `leaving_pod`, and those that are replaced together with it."""
+        if self.leaving_pod is None:
+            return ()
         replacement = self.state.replacement
-        return () if self.leaving_pod is None else (self.leaving_pod, *(replacement.others if replacement else ()))
+        others = replacement.others if replacement else ()
+        return (self.leaving_pod, *others)
 
     @property
     def changed(self) -> bool:

@@ -1,4 +1,9 @@
-"""Missed objectives, and the state of the experiment that tests whether more pods meet them."""
+"""The state of missed objectives, and of the experiment that tests whether more pods meet them.
+
+`estimators.slo.misses` and `estimators.slo.experiment` update these values. The experiment counts pods as
+`pods_per_rate`, the pods divided by the runs per second, so that its result follows the load. For example, 6 pods for 2
+runs per second are a `pods_per_rate` of 3. All points in time are Unix times in seconds.
+"""
 
 from __future__ import annotations
 
@@ -21,60 +26,71 @@ class Measurement:
 
     objective: Objective
     value: float
+    """The mean in the unit of the signal: seconds, bytes, or the share of failed runs."""
     runs: float
+    """The number of runs behind the mean. It determines the noise."""
     pods_per_rate: float = 0.0
-    """The pods that served these runs, per run per second."""
+    """The pods that served these runs, divided by the runs per second."""
 
 
 @dataclass(frozen=True)
 class Miss:
-    """A period in which a signal is above its objective."""
+    """A period in which a signal is above the target of its objective."""
 
     measured: Measurement
+    """The mean of the signal since the miss last changed its size."""
     since: float
+    """When the miss began."""
     seen_at: float
-    """When the signal was last above the objective."""
+    """When the signal was last above the target."""
     changed_at: float
     """When the miss began, or last became clearly worse or better."""
     replicas: int
-    """The replicas at the start."""
+    """The replicas when the miss began."""
     is_clear: bool = False
-    """Whether chance has been ruled out."""
+    """Whether chance has been ruled out. Only a clear miss is reported."""
 
 
 @dataclass(frozen=True)
 class Attempt:
-    """A step of the experiment that has not been judged yet."""
+    """A step of the experiment, with more or with fewer pods, that has not been judged yet."""
 
     at: float
+    """When the step began."""
     adds: bool
+    """Whether the step adds pods. Otherwise it removes some."""
     previous: float
-    """The `pods_per_rate` that returns if the step is taken back."""
+    """The `pods_per_rate` that returns if the step is undone."""
     before: tuple[Measurement, ...]
+    """The signals before the step, with which its result is compared."""
     run_seconds: float = 0.0
     """The mean run time before the step."""
     is_applied: bool = False
+    """Whether the pods of the step have become ready or have left, so that the measurement has begun."""
     wait_seconds: float = 0.0
-    """The wait that the agent's own metrics did not show before the step."""
+    """The mean wait before the step that the agent's own metrics did not show."""
 
 
 @dataclass(frozen=True)
 class Pause:
-    """The time between two tests in the same direction."""
+    """The time after a test in which it is not repeated. The default is a pause that is over."""
 
     at: float = 0.0
+    """When the pause began."""
     seconds: float = 0.0
+    """The length of the pause."""
 
 
 @dataclass(frozen=True)
 class UsualLoad:
-    """The means of a recent time in which the latency and error objectives were met."""
+    """The mean load and run time of a recent period in which the latency and error objectives were met."""
 
     rate_per_pod: float
     """The runs per second that one pod completed."""
     run_seconds: float
+    """The mean run time."""
     met_seconds: float
-    """The length of that time."""
+    """The length of the period."""
 
 
 @dataclass(frozen=True)
@@ -82,28 +98,35 @@ class Experiment:
     """What is known about the effect of more pods on latency and errors."""
 
     pods_per_rate: float = 0.0
-    """The pods that the service gets per run per second; 0 if the load alone sizes it."""
+    """The pods that the objectives need, divided by the runs per second; 0 if the load alone sizes the service."""
     objective: Objective = Objective.LATENCY
     """The objective for which pods were last added."""
     attempt: Attempt | None = None
+    """The step that is being tested; None between tests."""
     settled_at: float = 0.0
-    """Runs that ended earlier were affected by the previous step, a burst or a provider outage."""
+    """When the last disturbance ended: a step, a burst or a provider outage. Runs that ended earlier do not count."""
     measured: tuple[Measurement, ...] = ()
-    """The signals since then."""
+    """The mean of each tested signal since `settled_at`. It is measured only while `pods_per_rate` is not 0."""
     tested: tuple[Measurement, ...] = ()
-    """The worst misses for which pods have been tried."""
+    """For each objective, the worst miss against which pods have been tried."""
     futile: float = 0.0
-    """The pods per run per second that did not help; 0 unless the last pods that were added were taken back."""
+    """The `pods_per_rate` that did not help; 0 unless the last step that added pods was undone for that reason."""
     more: Pause = Pause()
+    """The pause before the next test with more pods."""
     fewer: Pause = Pause()
+    """The pause before the next test with fewer pods."""
     subject: str = ""
-    """The version of the pods and the targets to which the tests and the pauses apply."""
+    """The version of the pods and the targets, as one string. If it changes, the tests and the pauses are forgotten."""
     began_with: float = 0.0
-    """The pods per run per second before the step that did not help; 0 if `futile` is."""
+    """The `pods_per_rate` that the service had before the step that did not help; 0 whenever `futile` is 0."""
     usual: UsualLoad | None = None
+    """The load per pod at which the objectives have recently been met; None if that is unknown."""
     before_miss: UsualLoad | None = None
     """`usual` as it was when pods were first added. The service returns to it when run times and errors do."""
 
 
 NO_PAUSE = Pause()
+"""The pause of a test that has never run."""
+
 UNTESTED = Experiment()
+"""The experiment of a new service."""

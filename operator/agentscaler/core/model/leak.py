@@ -1,4 +1,11 @@
-"""The state of leak detection, and of the replacement of a leaking pod."""
+"""The state of leak detection, and of the replacement of leaking pods.
+
+Memory rises and falls with runs and garbage collection, so a leak shows best in its *floor*, the lowest value of each
+metrics window. Whenever the floor has risen by a fixed share of the memory limit, it is recorded as a *step*. The steps
+form the *climb*, which `estimators.memory.leak` checks for steady growth. `sizing.replacement` then replaces the pods.
+
+All points in time are Unix times in seconds.
+"""
 
 from __future__ import annotations
 
@@ -7,27 +14,31 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Floor:
-    """The lowest memory of the largest pod during one metrics window, without its cache."""
+    """The memory of a pod, without its cache, during one metrics window."""
 
     at: float
     """The start of the window."""
     held_bytes: float
+    """The lowest memory in the window."""
     runs: float
     """The mean concurrency of the busiest pod."""
     peak_bytes: float
-    """The highest memory in the same window."""
+    """The highest memory in the window."""
     samples: int = 1
+    """The number of passes that the window covers so far."""
     fall_bytes: float = 0.0
-    """For a step, the largest fall of memory between it and the next step."""
+    """If this floor is a step, the largest fall of memory between it and the next step. A leak does not fall."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodClimb:
-    """How one pod has reached its current memory."""
+    """How one named pod has reached its current memory."""
 
     name: str
     steps: tuple[Floor, ...]
+    """The same as `Climb.steps`, for this pod."""
     window: Floor
+    """The window in progress."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,26 +46,34 @@ class Climb:
     """How the largest pod has reached its current memory."""
 
     steps: tuple[Floor, ...] = ()
-    """Rising floors that memory has stayed above since. They are spaced by memory, so they cover any length of time."""
+    """The floors that memory has stayed above since, in rising order. They are spaced by memory and not by time, so a
+    few of them cover a leak of any speed."""
     window: Floor | None = None
     """The window in progress."""
     pods: tuple[PodClimb, ...] | None = None
-    """The same for each pod, while the largest one is large enough to hide the leak of another; else None."""
+    """The climb of each pod, while the largest one is large enough to hide the leak of another; otherwise None."""
 
 
 NO_CLIMB = Climb()
+"""The climb before memory has been measured."""
 
 
 @dataclass(frozen=True)
 class Leak:
-    """Steady growth of memory that the load does not explain."""
+    """Steady growth of memory that the load does not explain.
+
+    A cache that fills up looks the same until it is full. To tell the two apart, the operator can keep one old pod
+    beside its successor, and watch whether its growth ends. That pod is the *kept pod*.
+    """
 
     bytes_per_second: float
+    """How fast the memory of a pod grows."""
     seconds: float
     """The time over which the growth was measured."""
     seen_at: float
-    """When it was last confirmed."""
+    """When the growth was last confirmed."""
     image: str = ""
+    """The image that leaks. A new image ends the leak."""
     seconds_left: int = 0
     """The time until the largest pod reaches its limit, rounded up coarsely so that the condition rarely changes."""
     is_urgent: bool = False
@@ -62,37 +81,44 @@ class Leak:
     swing_bytes: float = 0.0
     """How far the peaks of the largest pod are above its floor."""
     is_proven: bool = False
-    """Whether a pod that was kept to see if the growth ends had to be replaced too."""
+    """Whether the growth is taken never to end, because a kept pod had to be replaced too or none could be kept."""
     kept_pod: str = ""
-    """The pod that stays beside its successor, to show whether the growth ends."""
+    """The name of the kept pod; empty if there is none."""
     kept_until: float = 0.0
-    """When that pod has to go at the known pace. This holds without metrics too."""
+    """When the kept pod has to be removed at the known rate of growth. This deadline also applies without metrics."""
     ceiling_bytes: float = 0.0
     """The memory at which a pod stopped growing and runs failed, for example its heap limit; 0 if none has."""
 
 
 @dataclass(frozen=True)
 class Replacement:
-    """The replacement of some pods. Its current step follows from the live pods, so a restart can resume it."""
+    """The replacement of leaking pods: the operator adds new pods, waits until they are ready, and drains the old ones.
+
+    The phase is not stored. It follows from the live pods, so a restarted operator can resume the replacement.
+    """
 
     pod: str
+    """The name of the first pod to be replaced."""
     held_bytes: float
     """The memory of that pod when the replacement began."""
     replicas: int
     """The replica count without the pods that are replaced."""
     draining_since: float | None = None
+    """When an old pod was first seen terminating; None before that."""
     others: tuple[str, ...] = ()
-    """The pods that are replaced together with the first one."""
+    """The names of the pods that are replaced together with the first one."""
 
 
 @dataclass(frozen=True, slots=True)
 class PodMemory:
-    """One pod, and the lowest memory of its agent container during a minute. None is unknown."""
+    """The status and the memory of one pod."""
 
     name: str
     ready: bool
-    """False also if only the memory was read."""
+    """Whether the pod is ready. It is also False if only the pod's memory was read, and not its status."""
     terminating: bool
     held_bytes: float | None = None
+    """The lowest memory of the agent container during the last minute; None if it is unknown."""
     earlier_bytes: float | None = None
-    """The same value at the earlier time that `estimators.memory.leak.lookback_seconds` gives."""
+    """The same value at the earlier time that `estimators.memory.leak.lookback_seconds` gives; None if it is
+    unknown."""

@@ -1,21 +1,32 @@
-"""The time that runs spent in their pod and the time that their provider calls were open, by the runs in the pod."""
+"""The evidence that open provider calls give about a pod's capacity.
+
+A run that makes progress keeps calls to its model provider open. A run that waits for a thread or the CPU keeps none.
+The open calls of a pod therefore rise with its runs up to its concurrency ceiling, and then stay flat. That bend is the
+*knee*. `estimators.concurrency.knee` finds it.
+"""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 
 WARM_UP_SECONDS = 60.0
-"""A pod counts nothing for this long after it becomes ready. A cold pod would look full."""
+"""A pod counts nothing for this long after it becomes ready. A cold pod is slow, and would look full."""
 
 
 @dataclass(frozen=True, slots=True)
 class CallLevel:
-    """The sums for one level of concurrency."""
+    """What runs did while their pod was at one level of concurrency.
+
+    For example, a pod holds 4 runs for 10 s, and has 3 calls open throughout. That adds 40 run-seconds and 30
+    call-seconds to level 4, which is 0.75 calls per run.
+    """
 
     concurrency: int
-    """One of `LEVELS`."""
+    """One of `cohort.LEVELS`."""
     run_seconds: float
+    """The time that runs spent in the pod, summed over the runs."""
     call_seconds: float
+    """The time for which provider calls were open, summed over the calls."""
 
     @property
     def calls_per_run(self) -> float:
@@ -28,18 +39,20 @@ class Knee:
     """What the open calls show about a pod's capacity."""
 
     levels: tuple[CallLevel, ...] = ()
-    """The evidence, as decayed sums in ascending order."""
+    """The evidence for each level, in ascending order. The sums decay, so that new evidence replaces the old."""
     runs: int = 0
-    """The runs that a pod may be planned for; 0 if its calls are unseen."""
+    """The runs that a pod may be planned for; 0 if the operator sees no calls."""
     ceiling: int | None = None
-    """The runs above which a pod opens no more calls."""
+    """The runs above which a pod opens no more calls; None if no such ceiling has been found."""
     is_suspected: bool = False
     """Whether the evidence favors a ceiling. A pod is then planned for no more than `runs`."""
     is_certain: bool = False
-    """Whether it rules out that there is none. Otherwise the scout may exceed the ceiling."""
+    """Whether the evidence proves a ceiling. Until it does, one pod, the scout, may take more runs to test it."""
     noise_seconds: float = 10.0
+    """The noise of the evidence: the variance of the call time in one pass, divided by its mean."""
     noise_windows: float = 2.0
-    """The variance of the call time in one pass divided by its mean, and the number of passes behind that."""
+    """The number of passes that `noise_seconds` averages. Its default is the weight of the initial guess."""
 
 
 NO_CALLS = Knee()
+"""The evidence before any call has been seen."""

@@ -1,4 +1,6 @@
-"""The effective policy of one object: its spec with every default filled in, in the core's units.
+"""What the user wants for one object: its spec with every default filled in, in the core's units.
+
+Start with `Policy`, at the end of this file. The classes before it are its parts.
 
 The units are seconds, bytes and ratios from 0 to 1. Percentages are integers, and are used only where resilience4j and
 autoscaling/v2 use them.
@@ -11,20 +13,32 @@ from enum import StrEnum
 
 from agentscaler.core.model.settings import SettingName
 
-USUAL_WORKERS, LIVE_WORKERS = 64, 250
-"""The default maximum of workers, and the same for workers that change without a restart. The difference is a reserve,
-which keeps the default from failing runs while pods have room."""
+USUAL_WORKERS = 64
+"""The default maximum of workers per pod.
+
+A higher maximum lets light agents use fewer pods, but puts more runs at risk in each pod.
+"""
+
+LIVE_WORKERS = 250
+"""The default maximum of workers per pod if they can change without a restart.
+
+The workers above `USUAL_WORKERS` are a reserve. They keep the default maximum from failing runs while pods have room,
+for example in a burst.
+"""
 
 DEFAULT_QUEUE_SIZE = 100
-"""The runs that can always wait in one gate, unless the user sets a size."""
+"""The runs that can always wait in one gate, unless the user sets a size. It mirrors the gate's own default."""
 
 
 class Mode(StrEnum):
     """What the operator may do with one setting."""
 
     AUTO = "Auto"
+    """The operator decides the setting, and applies it."""
     RECOMMEND = "Recommend"
+    """The operator only reports the value that it would apply."""
     OFF = "Off"
+    """The operator does not tune the setting."""
 
 
 class PolicyType(StrEnum):
@@ -38,13 +52,16 @@ class SelectPolicy(StrEnum):
     """Which of several scaling policies applies, as in autoscaling/v2."""
 
     MAX = "Max"
+    """The policy that allows the largest change."""
     MIN = "Min"
+    """The policy that allows the smallest change."""
     DISABLED = "Disabled"
+    """No change is allowed in this direction."""
 
 
 @dataclass(frozen=True, slots=True)
 class ScalingPolicy:
-    """At most `value` pods or percent within any `period_seconds`."""
+    """A rate limit: the replicas change by at most `value` pods or percent within any `period_seconds`."""
 
     type: PolicyType
     value: int
@@ -59,11 +76,12 @@ class ScalingRules:
     select_policy: SelectPolicy = SelectPolicy.MAX
     policies: tuple[ScalingPolicy, ...] = ()
     tolerance: float | None = None
+    """The share of the replicas up to which a change is skipped; None for the HPA's default."""
 
 
 @dataclass(frozen=True, slots=True)
 class Behavior:
-    """`behavior` of autoscaling/v2."""
+    """The field `behavior` of an autoscaling/v2 HPA."""
 
     scale_up: ScalingRules
     scale_down: ScalingRules
@@ -71,7 +89,7 @@ class Behavior:
 
 @dataclass(frozen=True, slots=True)
 class QuantileObjective:
-    """The `quantile` of a duration stays at or below `target_seconds`."""
+    """An objective for a duration: its `quantile`, such as 0.95, has to stay at or below `target_seconds`."""
 
     quantile: float
     target_seconds: float
@@ -82,8 +100,11 @@ class Objectives:
     """The user's SLOs. The operator does not act on an objective that is None."""
 
     queue_wait: QuantileObjective | None = None
+    """The objective for the time that a run waits for a worker."""
     latency: QuantileObjective | None = None
+    """The objective for the whole duration of a successful run."""
     error_ratio: float | None = None
+    """The highest allowed share of failed runs."""
     memory_ratio: float | None = None
     """The target for the working set of the largest pod, as a share of its memory limit."""
 
@@ -101,9 +122,11 @@ class Schedule:
     end_minute: int
     """The first minute after the window, from 0 to 1440."""
     time_zone: str
+    """The IANA name of the time zone, such as `Europe/Berlin`."""
     min: int | None = None
-    """If this or `max` is None, the regular bound applies."""
+    """The fewest replicas during the window; None if the regular minimum applies."""
     max: int | None = None
+    """The most replicas during the window; None if the regular maximum applies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,6 +141,7 @@ class RunningJobs(StrEnum):
     """How the broker reports the jobs that workers have taken and not yet finished."""
 
     UNKNOWN = "Unknown"
+    """The broker does not report them."""
     SEPARATE = "Separate"
     """They have their own signal."""
     INCLUDED = "Included"
@@ -142,16 +166,17 @@ class QueuePolicy:
     running: RunningJobs = RunningJobs.UNKNOWN
     pod_metrics: PodMetrics = PodMetrics.OPTIONAL
     idles: bool = False
-    """The regular minimum is zero. `ReplicaPolicy.min` does not show that while a schedule replaces it."""
+    """Whether the regular minimum is zero. `ReplicaPolicy.min` does not show that while a schedule replaces it."""
     counts_reserved: bool = False
-    """The running jobs include those that a worker only holds, such as tasks with a countdown."""
+    """Whether the running jobs include those that a worker only holds, such as tasks with a countdown."""
 
 
 @dataclass(frozen=True, slots=True)
 class SleepPolicy:
-    """A service that has no pods while it gets no requests."""
+    """The policy of a service that *sleeps*: it has no pods while it gets no requests."""
 
     idle_seconds: int
+    """How long the service has to be unused before its last pod is removed."""
     drain_seconds: int = 0
     """How long the user's load balancer takes to follow a change of pods."""
 
@@ -161,32 +186,34 @@ class JobPolicy:
     """What the user declares about jobs whose pod terminates."""
 
     finish_on_sigterm: bool = False
+    """Whether a worker finishes its jobs after SIGTERM, so that the operator may remove busy pods."""
     max_seconds: int | None = None
+    """The longest duration of a job, which the termination grace period has to cover; None if it is not stated."""
 
 
 @dataclass(frozen=True)
 class ReplicaPolicy:
-    """The policy for replicas.
-
-    `manual` is `spec.replicas`. Outside Auto mode, it is applied as is. In Auto mode, scaling restarts from it when it
-    changes.
-    """
+    """The policy for replicas."""
 
     mode: Mode = Mode.AUTO
     min: int = 1
     max: int = 10
     manual: int = 1
+    """The value of `spec.replicas`. Outside Auto mode, it is applied as is. In Auto mode, scaling restarts from it when
+    it changes."""
     behavior: Behavior | None = None
+    """The HPA's windows and rate limits; None if the operator's own stabilization applies."""
     schedules: tuple[Schedule, ...] = ()
     fallback: Fallback | None = None
     external_target: float | None = None
     """The external demand that one replica handles; None if no external demand is configured."""
     queue: QueuePolicy | None = None
-    """Set with `external_target`. Without it, as in older decision records, external demand only scales out."""
+    """The queue whose length is the external demand. It is set together with `external_target`. Older decision records
+    lack it, and external demand then only scales out."""
     sleep: SleepPolicy | None = None
-    """Set if the regular minimum is zero, and the service gets its work through a gate."""
+    """None unless the regular minimum is zero, and the service gets its work through a gate."""
     assumed_max: int | None = None
-    """The default maximum, if the user has adopted a workload without stating any."""
+    """The default maximum, if the user has adopted a workload without stating a maximum; otherwise None."""
 
 
 @dataclass(frozen=True)
@@ -197,11 +224,14 @@ class WorkerPolicy:
     min: int = 1
     max: int = USUAL_WORKERS
     initial: int | None = None
+    """The workers with which pods start, which also count as the runs that a pod can serve; None if it is not
+    stated."""
 
     @property
     def usual_max(self) -> int:
-        """The maximum while pods can be added. Only the default has a reserve above it."""
-        return max(USUAL_WORKERS, self.min, self.initial or 0) if self.max == LIVE_WORKERS else self.max
+        """The maximum without the reserve. Only the default maximum `LIVE_WORKERS` includes a reserve."""
+        has_reserve = self.max == LIVE_WORKERS
+        return max(USUAL_WORKERS, self.min, self.initial or 0) if has_reserve else self.max
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,9 +246,9 @@ class Range:
         """Return the value clamped to this range."""
         return min(max(value, self.min), self.max)
 
-    def start(self, otherwise: int) -> int:
+    def start(self, default: int) -> int:
         """Return `initial`, or the clamped default if it is not set."""
-        return self.clamped(otherwise) if self.initial is None else self.initial
+        return self.clamped(default) if self.initial is None else self.initial
 
 
 @dataclass(frozen=True)
@@ -229,7 +259,7 @@ class CachePolicy:
     max_bytes: Range | None = None
     ttl_seconds: Range | None = None
     in_sidecar: bool = False
-    """The cache is in the gate's container, so it neither uses nor frees the memory of the agent's."""
+    """Whether the cache is in the gate's container. It then neither uses nor frees memory of the agent's container."""
 
 
 @dataclass(frozen=True)
@@ -240,7 +270,7 @@ class BreakerPolicy:
     failure_rate_threshold_percent: Range | None = None
     wait_duration_in_open_state_seconds: Range | None = None
     in_sidecar: bool = False
-    """The breaker is the gate's, which holds calls or lets the agent fall back. Any other breaker rejects calls."""
+    """Whether the breaker is the gate's, which holds calls or lets the agent fall back. Any other rejects calls."""
 
 
 @dataclass(frozen=True)
@@ -248,19 +278,22 @@ class Policy:
     """The parts of the resource that `decide` uses."""
 
     interval_seconds: int = 15
+    """The time between two decisions."""
     window_seconds: int = 120
+    """The *metrics window*: the time that quantiles and error ratios cover. Many waits are multiples of it."""
     objectives: Objectives = Objectives()
     replicas: ReplicaPolicy = ReplicaPolicy()
     workers: WorkerPolicy = WorkerPolicy()
     cache: CachePolicy = CachePolicy()
     breaker: BreakerPolicy = BreakerPolicy()
     state_in_memory: bool = False
-    """Pods hold state that is lost when they terminate, so automatic scale-in is disabled."""
+    """Whether pods hold state that is lost when they terminate. Automatic scale-in is then disabled."""
     replaces_leaking_pods: bool = False
+    """Whether the operator may replace a pod that leaks memory before it is OOMKilled."""
     paused_scale_in: bool = False
-    """No setting changes toward less capacity, except to protect memory."""
+    """If True, no setting changes toward less capacity, except to protect memory."""
     paused_scale_out: bool = False
-    """No setting changes toward more capacity. `paused: true` sets both flags."""
+    """If True, no setting changes toward more capacity. `paused: true` sets both flags."""
     jobs: JobPolicy = JobPolicy()
     counts_runs: bool = True
     """Whether the pods must export a count of completed runs in addition to the runs in flight."""

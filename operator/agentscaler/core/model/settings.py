@@ -1,4 +1,4 @@
-"""The values of all settings of one object at one moment."""
+"""The four settings that the operator tunes, and functions that read, change and format one of them by its name."""
 
 from __future__ import annotations
 
@@ -8,6 +8,15 @@ from typing import Any
 
 from agentscaler.core.model.values import replace
 from agentscaler.core.model.wording import pluralized
+
+_KIBIBYTE = 2**10
+"""The bytes in the unit `Ki`."""
+
+_MEBIBYTE = 2**20
+"""The bytes in the unit `Mi`."""
+
+_MIN_WHOLE_UNITS = 32
+"""A cache size is rounded to a unit only if it has this many of them. Rounding then loses at most 1/32, or 3 %."""
 
 
 class SettingName(StrEnum):
@@ -24,12 +33,17 @@ class Cache:
     """The size and TTL of one pod's cache. None leaves a value to the agent."""
 
     max_bytes: int | None = None
+    """The size above which the cache evicts entries."""
     ttl_seconds: int | None = None
+    """The age at which an entry expires."""
 
     def __str__(self) -> str:
         """Format the size and TTL, such as `256Mi, 900s`. Values that are not set are left out."""
-        unit, name = (2**10, "Ki") if 0 < (self.max_bytes or 0) < 2**20 else (2**20, "Mi")
-        return _listed((self.max_bytes and self.max_bytes / unit, name), (self.ttl_seconds, "s"))
+        is_below_one_mebibyte = 0 < (self.max_bytes or 0) < _MEBIBYTE
+        unit_bytes = _KIBIBYTE if is_below_one_mebibyte else _MEBIBYTE
+        unit = "Ki" if is_below_one_mebibyte else "Mi"
+        size = None if self.max_bytes is None else self.max_bytes / unit_bytes
+        return _join_with_units((size, unit), (self.ttl_seconds, "s"))
 
 
 @dataclass(frozen=True)
@@ -37,79 +51,98 @@ class Breaker:
     """Circuit breaker settings under resilience4j's names. None leaves a value to the agent."""
 
     failure_rate_threshold_percent: int | None = None
+    """The share of failed calls at which the breaker opens."""
     wait_duration_in_open_state_seconds: int | None = None
+    """How long the breaker stays open before it lets trial calls through."""
     sliding_window_seconds: int | None = None
+    """The time over which the share of failed calls is measured."""
     minimum_number_of_calls: int | None = None
+    """The fewest calls in that time with which the breaker can open."""
     permitted_calls_in_half_open_state: int | None = None
+    """The number of trial calls that decide whether the breaker closes again."""
 
     def __str__(self) -> str:
         """Format the threshold, the wait while open and the calls while half-open, such as `50%, 30s, 3 trials`."""
-        threshold, wait = self.failure_rate_threshold_percent, self.wait_duration_in_open_state_seconds
-        trials = self.permitted_calls_in_half_open_state
-        return pluralized(_listed((threshold, "%"), (wait, "s"), (trials, " trial(s)")))
+        text = _join_with_units(
+            (self.failure_rate_threshold_percent, "%"),
+            (self.wait_duration_in_open_state_seconds, "s"),
+            (self.permitted_calls_in_half_open_state, " trial(s)"),
+        )
+        return pluralized(text)
 
 
 @dataclass(frozen=True)
 class Settings:
-    """All settings. `replicas` applies to the Deployment, and the others apply to each pod."""
+    """The values of all settings at one moment. `replicas` applies to the Deployment, and the others to each pod."""
 
     replicas: int
     workers: int | None = None
-    """Concurrent runs in one pod."""
+    """The most concurrent runs in one pod; None leaves that to the agent."""
     cache: Cache = Cache()
     breaker: Breaker = Breaker()
     calls: int | None = None
-    """Concurrent provider calls in one pod. This is the pod's part of the service's limit, set outside the core."""
+    """The most concurrent provider calls in one pod. It is the pod's part of the service's limit, and is set outside
+    the core."""
 
 
-_FIELDS = {
+_FIELD_NAMES = {
     SettingName.REPLICAS: "replicas",
     SettingName.WORKERS: "workers",
     SettingName.CACHE: "cache",
     SettingName.CIRCUIT_BREAKER: "breaker",
 }
+"""The field of `Settings` that holds each setting, the most important first."""
 
 
 def with_value(settings: Settings, setting: SettingName, value: int | Cache | Breaker | None) -> Settings:
     """Return the settings with a new value for one of them. For the cache, a number sets its size."""
-    new: Any = (
-        replace(settings.cache, max_bytes=value) if setting is SettingName.CACHE and isinstance(value, int) else value
-    )
-    return replace(settings, **{_FIELDS[setting]: new})
+    new_value: Any = value
+    if setting is SettingName.CACHE and isinstance(value, int):
+        new_value = replace(settings.cache, max_bytes=value)
+    return replace(settings, **{_FIELD_NAMES[setting]: new_value})
 
 
 def without(settings: Settings, setting: SettingName) -> Settings:
-    """Return the settings with one of them left to the agent."""
-    return with_value(settings, setting, getattr(Settings(settings.replicas), _FIELDS[setting]))
+    """Return the settings with one of them unset, which leaves it to the agent. The replicas cannot be unset."""
+    unset = Settings(replicas=settings.replicas)
+    return with_value(settings, setting, getattr(unset, _FIELD_NAMES[setting]))
 
 
 def size_of(settings: Settings, setting: SettingName) -> int | None:
     """Return the number that limits apply to: replicas, workers, or the cache size in bytes."""
-    counts = {SettingName.REPLICAS: settings.replicas, SettingName.WORKERS: settings.workers}
-    return counts.get(setting, settings.cache.max_bytes)
+    if setting is SettingName.REPLICAS:
+        return settings.replicas
+    if setting is SettingName.WORKERS:
+        return settings.workers
+    return settings.cache.max_bytes
 
 
 def changed_settings(before: Settings, after: Settings) -> list[SettingName]:
     """Return the settings that differ, the most important first."""
-    return [setting for setting, name in _FIELDS.items() if getattr(before, name) != getattr(after, name)]
+    return [setting for setting, field in _FIELD_NAMES.items() if getattr(before, field) != getattr(after, field)]
 
 
 def describe(settings: Settings, setting: SettingName) -> int | str | None:
     """Return the value of one setting for messages and decision records, or None if it is not set."""
-    value = getattr(settings, _FIELDS[setting])
-    return value if value is None or isinstance(value, int) else str(value) or None
+    value = getattr(settings, _FIELD_NAMES[setting])
+    if value is None or isinstance(value, int):
+        return value
+    return str(value) or None  # a cache or a breaker without any value formats as an empty string
 
 
 def in_mebibytes(size: int | None) -> str:
     """Format a number of bytes, such as `256Mi`."""
-    return "-" if size is None else f"{size / 2**20:.0f}Mi"
-
-
-def _listed(*values: tuple[float | None, str]) -> str:
-    return ", ".join(f"{value:.0f}{unit}" for value, unit in values if value is not None)
+    return "-" if size is None else f"{size / _MEBIBYTE:.0f}Mi"
 
 
 def whole_size(size_bytes: int) -> int:
-    """Round a computed cache size down to whole Mi or Ki, by at most 3 %. Status shows the exact size."""
-    unit = next((unit for unit in (2**20, 2**10) if size_bytes >= 32 * unit), 1)
-    return size_bytes - size_bytes % unit
+    """Round a computed cache size down to whole Mi or Ki, so that status can show it exactly in that unit."""
+    for unit_bytes in (_MEBIBYTE, _KIBIBYTE):
+        if size_bytes >= _MIN_WHOLE_UNITS * unit_bytes:
+            return size_bytes - size_bytes % unit_bytes
+    return size_bytes
+
+
+def _join_with_units(*values_with_units: tuple[float | None, str]) -> str:
+    """Format each value that is set as an integer with its unit, and join them with commas."""
+    return ", ".join(f"{value:.0f}{unit}" for value, unit in values_with_units if value is not None)

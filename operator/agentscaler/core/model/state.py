@@ -1,4 +1,11 @@
-"""The state that `decide` carries between passes for one object, as plain values that can be serialized."""
+"""What the operator remembers about one object from one decision to the next.
+
+Start with `ControllerState`, near the end of this file. The classes before it are its parts. Most parts belong to one
+estimator, which their docstring names. All are plain values that can be serialized.
+
+Fields that end in `_at`, `_since` or `_until`, and those named `at`, are Unix times in seconds. A *decayed sum* is
+multiplied by a factor below 1 before each addition, so that old samples lose their weight.
+"""
 
 from __future__ import annotations
 
@@ -13,22 +20,32 @@ from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.usage import UNMEASURED, Usage
 from agentscaler.core.model.values import replace
 
-RECENT_SECONDS, LASTING_SECONDS = 900.0, 3600.0
-"""The horizon of recent events, and the approximate time over which long-term sums decay. A partial provider failure
-counts as normal after the first. Failed runs are weighed against the error budget of the second."""
+RECENT_SECONDS = 900.0
+"""The time for which an event counts as recent. Many rules share it.
+
+It is longer than the window of any signal, so the event has then left the metrics. A condition that lasts longer is
+taken to be the normal state, such as a provider that fails a part of its calls.
+"""
+
+LASTING_SECONDS = 3600.0
+"""The approximate time over which long-term sums decay, such as the error budget and the memory model.
+
+A longer time would average out more noise, and a shorter one would follow a changed service sooner.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One applied change of the replica count. The amount is positive for a scale-out."""
+    """One applied change of the replica count."""
 
     at: float
     amount: int
+    """The number of pods that were added. It is negative for a scale-in."""
 
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """A value with its timestamp."""
+    """A value with its timestamp. The field that holds a sample says what both mean."""
 
     at: float
     value: float
@@ -36,61 +53,85 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Moments:
-    """Exponentially decayed sums of pairs (x, y), from which a regression line and its variance follow."""
+    """Decayed sums of samples (x, y), from which a regression line and its variance follow."""
 
     n: float = 0.0
+    """The number of samples."""
     x: float = 0.0
+    """The sum of x."""
     y: float = 0.0
+    """The sum of y."""
     xx: float = 0.0
+    """The sum of x * x."""
     xy: float = 0.0
+    """The sum of x * y."""
     yy: float = 0.0
+    """The sum of y * y."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lateness:
-    """Started runs, and those that missed the queue-wait target, as sums that decay over about a day."""
+    """How many runs waited longer than the queue-wait target, as sums that decay over about a day.
+
+    See `estimators.slo.lateness`.
+    """
 
     runs: float = 0.0
+    """All runs."""
     late: float = 0.0
+    """The runs that waited too long."""
     seconds: float = 0.0
+    """The time in which these runs were counted."""
     episodes: float = 0.0
-    """The number of separate times at which too many runs were late."""
+    """The number of separate times at which more runs were late than the objective allows."""
     late_at: float = 0.0
-    """When that was last the case."""
+    """When too many runs were last late."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """Completed runs, and those that failed, as sums that decay over about an hour."""
+    """How many runs have ended and failed, as sums that decay over about an hour.
+
+    See `estimators.slo.error_budget`.
+    """
 
     runs: float = 0.0
+    """All runs that have ended, including those that failed."""
     failed: float = 0.0
+    """The runs that failed."""
     usual_seconds: Sample | None = None
-    """The run time before a shared bottleneck, while its slow runs still distort the mean."""
+    """The mean run time before a shared bottleneck, kept while its slow runs still distort the measured mean."""
 
 
 @dataclass(frozen=True)
 class Work:
-    """The load at one scrape, in runs. Each run occupies one worker."""
+    """The load of the whole service at one scrape, in runs. Each run occupies one worker.
+
+    See `estimators.demand.load`.
+    """
 
     running: float
+    """The runs that have a worker."""
     queued: float
+    """The runs that wait for a worker. They include recently rejected runs, because clients retry those."""
     lasting: float
-    """The sustained load: the mean of the last scrapes, or a significant jump above it. It excludes the backlog of a
-    surge, which new pods clear."""
+    """The sustained load: the mean of the last scrapes, or a significant jump above it. It excludes the queue of a
+    surge, which is gone once new pods have worked it off."""
     ahead: float
-    """The load expected when new pods are ready. It exceeds `lasting` only during a surge and while its runs last."""
+    """The load that is forecast for the time when new pods are ready. It exceeds `lasting` only during a surge and
+    while the runs of the surge last."""
     surge: bool
-    """Whether the queue takes longer to drain than the queue-wait objective allows."""
+    """Whether there is a *surge*: the queue takes longer to drain than the queue-wait objective allows."""
     certain: bool
-    """False if part of the load was not reported. The values are then lower bounds, and only justify scale-out."""
+    """Whether all of the load was reported. If not, the values are lower bounds, which justify only a scale-out."""
     at: float = 0.0
+    """The time of the scrape."""
     pods: float = 1.0
-    """The pods that reported these runs."""
+    """The number of pods that reported these runs."""
     busiest: float = 0.0
     """Runs in flight in the busiest pod, or 0 if that is unknown."""
     jumped: bool = False
-    """Whether arrivals have jumped. `lasting` is then the load that they will cause."""
+    """Whether the arrivals have suddenly risen. `lasting` is then the load that they will cause."""
 
     @property
     def load(self) -> float:
@@ -100,11 +141,18 @@ class Work:
 
 @dataclass(frozen=True, slots=True)
 class MemoryResponse:
-    """How far the highest memory use moves between scrapes when the highest concurrency does, as decayed sums."""
+    """How strongly a pod's memory follows its runs from one scrape to the next.
+
+    If runs start and end while memory stays the same, fewer workers would free no memory. The ratio of `byte_squares`
+    to `run_squares` shows that. See `estimators.memory.footprint`.
+    """
 
     samples: float = 0.0
+    """The decayed number of changes that have been measured."""
     run_squares: float = 0.0
+    """The decayed sum of the squared changes in the runs of the busiest pod."""
     byte_squares: float = 0.0
+    """The decayed sum of the squared changes in the memory of the largest pod."""
     last: tuple[float, float, float] | None = None
     """The previous sample: its time, the runs of the busiest pod, and the bytes of the largest one."""
     peak_runs: float = 0.0
@@ -115,73 +163,90 @@ class MemoryResponse:
 
 @dataclass(frozen=True)
 class Startup:
-    """How long pods take to start."""
+    """How long pods take to start. See `estimators.startup`."""
 
     seconds: float = 30.0
-    """Time from a pod's creation until it is ready. The estimate moves slowly and errs high."""
+    """The time from a pod's creation until it is ready. The estimate moves slowly and errs high."""
     seen_at: float = 0.0
-    """Ready time of the newest pod that has been counted."""
+    """When the newest pod that has been counted became ready."""
 
 
 @dataclass(frozen=True)
 class Footprint:
-    """The memory that a pod uses."""
+    """The memory model of a pod: a straight line, with a base plus an amount per run.
+
+    See `estimators.memory.footprint`.
+    """
 
     moments: Moments = Moments()
-    """x: runs in flight per pod, y: bytes per pod without its cache."""
+    """The samples to which the line is fitted: x is the runs per pod, and y the bytes per pod without its cache."""
     run_bytes: float = 0.0
     """The last estimate of the memory per run, used while the load is too steady to measure it; 0 if unknown."""
     excess_bytes: float = 0.0
-    """The tail: a slowly decaying maximum of how far the largest pod was above the memory line."""
+    """How far the largest pod has been above the line, for example during one large run. It decays slowly."""
     response: MemoryResponse = MemoryResponse()
+    """A second measure of the memory per run, which shows when the line is misleading."""
 
 
 @dataclass(frozen=True)
 class PodLimit:
-    """The worker cap that OOM kills have caused."""
+    """The cap on workers that OOM kills have caused. See `estimators.memory.fit`."""
 
     most_workers: float = 1000.0
-    """The cap. Each kill lowers it by a share, and completed runs raise it again."""
+    """The cap. Kills lower it by a share, and completed runs raise it again. The default stands for no cap."""
     may_lose: float = 0.0
-    """The kill budget: the runs that OOM kills may still cost before the cap is lowered."""
+    """The kill budget: the runs that OOM kills may still abort before the cap is lowered."""
     killed_at: float = 0.0
+    """The time of the last kill that has been counted; 0 if there was none."""
     cut_at: float = 0.0
-    """`killed_at` is the time of the last counted kill, and `cut_at` that of the last kill that lowered the cap."""
+    """The time of the last kill that lowered the cap; 0 if none did."""
     version: str = ""
-    """The version of the pods at that kill."""
+    """The version of the pods at the kill that lowered the cap."""
 
 
 @dataclass(frozen=True, slots=True)
 class Point:
-    """The recent runs that met one level of concurrency."""
+    """One point of the curve that `explain` shows: the recent runs that started at one level of concurrency."""
 
     concurrency: int
+    """One of `cohort.LEVELS`."""
     runs: float
+    """The decayed number of runs."""
     log_slowdown: float
-    """The mean logarithm of their duration, relative to a run of the same moment below the ceiling."""
+    """The mean logarithm of their duration, relative to runs that started at the same time below the ceiling."""
 
 
 @dataclass(frozen=True, slots=True)
 class Curve:
-    """The evidence on how the duration of a run depends on concurrency."""
+    """The evidence on how the duration of a run depends on the concurrency in its pod.
+
+    The *ceiling* is the concurrency above which runs only get slower. See `estimators.concurrency.curve`.
+    """
 
     scores: tuple[float, ...] = ()
-    """The score of each candidate ceiling in `LEVELS`; empty before the first cohort."""
+    """For each of `cohort.LEVELS`, the log likelihood that it is the ceiling, relative to the likeliest level. The last
+    level stands for no ceiling. The tuple is empty before the first cohort."""
     squares: float = 3.0
+    """The decayed sum of the squared residuals of the log durations."""
     freedom: float = 3.0
-    """The decayed squared residuals and their degrees of freedom. Their ratio is the variance of a log duration."""
+    """The degrees of freedom of that sum. `squares / freedom` is the variance of a log duration, which starts at 1."""
     points: tuple[Point, ...] = ()
     """The curve as `explain` shows it. It does not affect scaling."""
 
 
 @dataclass(frozen=True)
 class Utilization:
-    """How busy a resource is that the runs of a pod share, such as its CPU limit or its event loop."""
+    """How busy a resource is that the runs of a pod share, such as its CPU limit or its event loop.
+
+    One measurement averages several passes. See `estimators.concurrency.fullness`.
+    """
 
     weight: float = 0.0
+    """The share of the current measurement that is done, from 0 to 1."""
     runs: float = 0.0
+    """The weighted sum of the runs per pod in the current measurement."""
     busy: float = 0.0
-    """The measurement in progress: the share that is done, and the weighted sums of runs per pod and utilization."""
+    """The weighted sum of the utilization in the current measurement. A utilization of 1 is a full resource."""
     lowest: float | None = None
     """The utilization that runs do not cause: about the lowest one that has been measured."""
     blamed: tuple[float, float] | None = None
@@ -192,14 +257,18 @@ class Utilization:
 
 @dataclass(frozen=True)
 class Capacity:
-    """How many concurrent runs a pod can serve at full speed."""
+    """How many concurrent runs a pod can serve at full speed.
+
+    The ceilings bound that number from above, and the proven concurrency from below. See
+    `estimators.concurrency.capacity`.
+    """
 
     image: str = ""
     """The image of the agent that this was learned for."""
     proven_concurrency: float = 0.0
     """The highest concurrency that has been shown to be harmless; 0 before the first observation of the load."""
     proof: tuple[float, ...] = ()
-    """For each of `LEVELS`, the evidence that runs above it are no slower."""
+    """For each of `cohort.LEVELS`, the evidence that runs above it are no slower, as a log likelihood ratio."""
     assumed_concurrency: float | None = None
     """The concurrency that is trusted without proof; None for the default."""
     doubted_at: float = 0.0
@@ -209,47 +278,57 @@ class Capacity:
     ceiling: int | None = None
     """The concurrency above which a pod only gets slower, according to the curves."""
     curve: Curve = Curve()
+    """How the duration of all runs depends on concurrency."""
     long_curve: Curve = Curve()
-    """The curve without the quick runs. It is empty until there have been some."""
+    """The same without the quick runs, which can hide a ceiling. It is empty until there have been quick runs."""
     knee: Knee = NO_CALLS
+    """What the open provider calls show about the ceiling."""
     pause: Sample | None = None
     """When the exploration of a higher concurrency last stopped, and for how many seconds."""
     accepted: Sample | None = None
     """When a gate last reported that its agent refuses runs, and above which concurrency."""
     accepted_seconds: float = 0.0
-    """How long that report holds."""
+    """For how long `accepted` stays valid after its last report."""
     cpu: Utilization = Utilization()
+    """How much of its CPU limit a pod uses."""
     probes: Utilization = Utilization()
+    """How many of a pod's readiness probes are slow, which shows a blocked event loop."""
     counted: bool | None = None
-    """Whether the pods export the cohort counters; None until that is known."""
+    """Whether the pods export the cohort counters, as gates and client libraries do; None until that is known."""
     horizon_seconds: int | None = None
-    """The horizon with which the pods count cohorts; None for their default."""
+    """The time after its admission at which the pods count a run (see `cohort`); None for their default."""
     version: str = ""
-    """The version that this was learned for. Earlier operators stored only the image."""
+    """The `Target.version` that this was learned for. Older operators stored only the image."""
 
 
 @dataclass(frozen=True, slots=True)
 class LatencyLimit:
-    """The mean concurrency that an earlier version found for the latency objective. `Experiment` takes it over."""
+    """The state that older operators stored for the latency objective. `Experiment` takes it over in the first pass."""
 
     concurrency: float
+    """The mean runs per pod to which such an operator limited the service."""
     at: float = 0.0
 
 
 @dataclass(frozen=True)
 class Backlog:
-    """The throughput of a service that does not keep up."""
+    """The test of whether more pods help a service whose runs pile up.
+
+    They do not if all pods share the bottleneck, such as a database. *Goodput* is the number of successful runs per
+    second. See `estimators.concurrency.bottleneck`.
+    """
 
     at: float
-    """The start of the current wait: for a first measurement, for the effect of added pods or of the limit, or for the
-    next attempt."""
+    """When the current wait began. The operator waits for a first measurement, for the effect of added pods or of the
+    limit, or for its next attempt."""
     load: float
+    """The load at which the backlog began."""
     usual_errors: float
-    """The load at which the backlog began, and the share of runs that failed before it."""
+    """The share of runs that failed before the backlog."""
     pods: float = 0.0
     """The pods at the last measurement; 0 before the first one."""
     goodput: float = 0.0
-    """The successful runs per second to compare with."""
+    """The goodput at the last measurement, which added pods have to exceed."""
     is_shared: bool = False
     """Whether more pods than `pods` were seen to complete no more runs."""
     running: float = 0.0
@@ -259,31 +338,33 @@ class Backlog:
     usual_pods: float = 0.0
     """The pods before the backlog."""
     usual_goodput: float = 0.0
-    """The successful runs per second that a lower concurrency achieved; 0 if that is unknown."""
+    """The goodput that a lower concurrency achieved; 0 if that is unknown."""
     limit: float = 0.0
     """The most concurrent runs in all pods together; 0 without a limit."""
     workers: int = 0
-    """The workers before the limit. They return when it ends."""
+    """The workers per pod before the limit, which return when it ends; 0 if there was no limit."""
     patience_seconds: float = 0.0
     """How long clients waited when runs began to time out; 0 if none has."""
 
 
 @dataclass(frozen=True)
 class Routing:
-    """What is known about how the load balancer spreads runs."""
+    """What is known about how the load balancer spreads runs. See `estimators.demand.routing`."""
 
     stranded_share: float = 0.0
-    """Of recent scrapes with a full pod next to idle workers, the share in which a queue grew."""
+    """How often a queue grew in the recent scrapes that showed a full pod next to idle workers, from 0 to 1. A high
+    share means that each pod has its own queue."""
     stuck: Sample | None = None
-    """Since when a long queue has stood next to idle pods, and its length at that time."""
+    """Since when there has been a long queue next to idle pods, and its length at that time; None if there is none."""
     uneven: bool = False
-    """Whether that has lasted too long to be chance."""
+    """Whether that queue has lasted too long to be chance. More pods would then get no traffic."""
     scraped_at: float = 0.0
+    """The time of the last scrape that has been counted, so that none counts twice."""
 
 
 @dataclass(frozen=True)
 class InitialValues:
-    """The values from which the spec lets tuning start."""
+    """The values with which the spec lets the cache and the circuit breaker start."""
 
     cache: Cache
     breaker: Breaker
@@ -299,28 +380,35 @@ class ControllerState:
     settings: Settings | None = None
     """The settings of the last decision; None before the first one."""
     decided_at: float = 0.0
+    """The time of the last decision; 0 before the first one."""
     tuned_at: float = 0.0
     """When workers were last added or the cache was changed. The pods take a while to show the effect."""
     changes: tuple[Change, ...] = ()
+    """The replica changes of the last half hour, oldest first."""
     startup: Startup = Startup()
     footprint: Footprint = Footprint()
     lateness: Lateness = Lateness()
     pod_limit: PodLimit = PodLimit()
     leak: Leak | None = None
+    """The memory leak that the pods are believed to have; None if there is none."""
     replacement: Replacement | None = None
+    """The replacement of leaking pods that is in progress; None if there is none."""
     usage: Usage = UNMEASURED
     capacity: Capacity = Capacity()
     peak: Peak = NO_PEAK
     served: ServedLoad = NOTHING_SERVED
     scrape_timeouts: ScrapeTimeouts | None = None
+    """The current episode of scrapes that time out; None if there is none."""
     latency_limit: LatencyLimit | None = None
     misses: tuple[Miss, ...] = ()
+    """The objectives that are missed, with at most one entry for each."""
     experiment: Experiment = UNTESTED
     backlog: Backlog | None = None
+    """The test for a shared bottleneck; None while the service keeps up."""
     routing: Routing = Routing()
     ended: Ended = Ended()
     cut_tokens: float = 0.0
-    """The number of runs that scale-in may currently interrupt."""
+    """The number of runs that scale-in may currently interrupt. Completed runs add to it, and removed pods spend it."""
 
     manual_replicas: int | None = None
     """The last processed `spec.replicas`. When that field changes, scaling restarts once from the new count."""
@@ -337,25 +425,29 @@ class ControllerState:
     """The image of a queue worker whose pods have exported their runs; None if they never have."""
 
     known_since: float | None = None
+    """Since when the load has been known without interruption; None if it is not known now."""
     partial_since: float | None = None
-    """Since when the load has been known without interruption (`known_since`), or only in part; otherwise None."""
+    """Since when only a part of the load has been known; None if that is not the case now."""
     recalled_since: float | None = None
-    """Since when Prometheus had data at the last restart, which shows that rates cover their full window. It is None
-    after the next gap."""
+    """The start of the history that the operator read from Prometheus when it restarted. It shows that rates cover
+    their full window. It is None after the next gap in the metrics."""
     blind_observations: int = 0
     """The number of consecutive observations without even a lower bound of the load."""
     upstream_bad_since: float | None = None
+    """Since when the provider has been failing; None if it is not known to fail."""
     upstream_calm_since: float | None = None
-    """Since when the provider has been failing (`upstream_bad_since`), or has been seen healthy; otherwise None."""
+    """Since when the provider has been seen to be healthy; None if it fails, or if its health is unknown."""
     replicas_before_outage: int = 0
     """The replicas that the load needed before a failing provider began to distort it; 0 without an outage."""
 
     work: tuple[Work, ...] = ()
+    """The load at the scrapes of about the last minute, oldest first."""
     peaks: tuple[Sample, ...] = ()
-    """The worker slots that the load needed. Each sample applies until the time of the next one."""
+    """The history of the worker slots that the load needed, for the stabilization windows. Each sample applies until
+    the time of the next one."""
     needs: tuple[Sample, ...] = ()
-    """Replica counts that are stabilized like `peaks`. They come from external demand, the objectives, hanging
-    calls, a changed `spec.replicas`, or the count found at startup."""
+    """The same history for needs that are counted in replicas. They come from external demand, the objectives, hanging
+    calls, a changed `spec.replicas`, or the count that the operator found when it started."""
     called_at: float = 0.0
     """When a call to the provider last completed."""
     crashed_at: float = 0.0
@@ -363,10 +455,11 @@ class ControllerState:
     grown: Sample | None = None
     """Since when pods have used more memory than their runs explain, and the bytes per run (0 until confirmed)."""
     climb: Climb = NO_CLIMB
+    """The history of the largest pod's memory, in which a leak would show."""
     starting_pods: tuple[str, ...] = ()
     """Names of the pods that had never been ready at the last decision."""
     cohort: Cohort | None = None
-    """The cohort that is being gathered."""
+    """The runs that are being gathered for the next update of `capacity`."""
     recent_runs: tuple[Level, ...] = ()
     """The runs of the last few cohorts, without the quick ones, as decayed sums."""
 

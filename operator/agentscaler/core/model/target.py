@@ -1,4 +1,8 @@
-"""The core's view of the workload being scaled."""
+"""What Kubernetes reports about the *target*, the workload that the operator scales.
+
+Start with `Target`, at the end of this file. The classes before it are its parts. The operator fills them in before
+each decision, so that the core needs no Kubernetes client. All points in time are Unix times in seconds.
+"""
 
 from __future__ import annotations
 
@@ -9,32 +13,35 @@ from agentscaler.core.model.leak import PodMemory
 
 @dataclass(frozen=True)
 class Pod:
-    """One pod of the target's current ReplicaSet. Listed only while the target is changing."""
+    """One pod of the target's current ReplicaSet. Pods are listed only while the target is changing."""
 
     name: str
     created_at: float
     ready_at: float | None = None
+    """When the pod last became ready; None if it is not ready."""
     problem: str = ""
     """Why it is not ready (`Unschedulable: ...`, `ImagePullBackOff: ...`); empty if no problem is known."""
     restarted: bool = False
-    """A container has restarted, so `ready_at` does not reflect the pod's startup."""
+    """Whether a container has restarted. `ready_at` then does not show the pod's startup time."""
     killed_at: float | None = None
     """When the agent container was last OOMKilled; None if its last termination had another cause."""
     was_ready: bool = False
-    """The pod was ready and no longer is: it is restarting or failing its probe."""
+    """Whether the pod was ready and no longer is, because it restarts or fails its probe."""
     problem_kind: str = ""
     """The problem without node counts and durations, so that condition messages stay stable."""
     ended_at: float | None = None
-    """When the agent container last terminated, for any reason."""
+    """When the agent container last terminated, for any reason; None if it never has."""
 
 
 @dataclass(frozen=True)
 class PodLoad:
-    """The work in progress in one pod. `runs` includes background work."""
+    """The work in progress in one pod, which its removal could interrupt."""
 
     name: str
     runs: float = 0.0
+    """The runs in the pod, including background work."""
     has_sessions: bool = False
+    """Whether the pod holds sessions of clients."""
 
 
 @dataclass(frozen=True)
@@ -42,26 +49,31 @@ class Removal:
     """The pods of a workload whose controller decides which of them a scale-in removes."""
 
     pods: tuple[PodLoad, ...]
+    """The pods that the controller may remove."""
     ordered: bool
-    """The controller removes `pods` in this order, as a StatefulSet does. Otherwise it may remove any of them."""
+    """Whether the controller removes `pods` in this order, as a StatefulSet does. Otherwise it may remove any of
+    them."""
     one_at_a_time: bool = False
-    """The controller stops a pod only after the previous one has terminated. Until then, it keeps taking runs."""
+    """Whether the controller stops a pod only after the previous one has terminated. A pod keeps taking runs until its
+    turn."""
     in_progress: bool = False
-    """A pod from an earlier scale-in still exists."""
+    """Whether a pod from an earlier scale-in still exists."""
 
 
 @dataclass(frozen=True)
 class Standby:
-    """The gate without an agent that holds the requests of a service without pods."""
+    """The state of the *standby*: a gate without an agent, which holds requests while the service has no pods."""
 
     is_running: bool = False
-    """Whether it has been started. It need not be ready."""
+    """Whether the standby has been started. It need not be ready."""
     ready_at: float | None = None
+    """When the standby became ready; None if it is not ready."""
     problem: str = ""
-    """Why it could not wake the service, with the remedy; empty if no problem is known."""
+    """Why the standby could not wake the service, with the remedy; empty if no problem is known."""
     request: str = ""
-    """The first request that found no pod; empty once a pod has started and nothing is held."""
+    """A description of the first request that found no pod; empty once a pod has started and nothing is held."""
     held_runs: int = 0
+    """The number of requests that wait in the standby for a pod."""
     idle_seconds: float | None = None
     """The shortest idle time of the agent's pods, read from their gates in this pass; None if any is unknown."""
     has_new_template: bool = False
@@ -76,67 +88,81 @@ class Standby:
 
 @dataclass(frozen=True)
 class Target:
-    """The live state of the target. Times are Unix seconds."""
+    """The live state of the target."""
 
     replicas: int
     """The Deployment's `spec.replicas`."""
     ready_replicas: int
     """Ready pods of the current ReplicaSet; those of an older one do not count."""
     rolling_out: bool = False
+    """Whether a rollout is replacing the pods."""
     memory_limit_bytes: int | None = None
+    """The memory limit of the agent container; None if it has none."""
     cpu_limit_cores: float | None = None
+    """The CPU limit of the agent container; None if it has none."""
     grace_seconds: float = 30.0
     """The termination grace period: the time that a terminating pod has to finish its runs."""
     pods: tuple[Pod, ...] = ()
     restart_delivery: bool = False
-    """Settings reach the pods only through a restart."""
+    """Whether new settings reach the pods only through a restart."""
     restart_due_at: float | None = None
     """The earliest time of the next restart, if pods receive their worker count in an environment variable."""
     adopted: bool = False
-    """The user created the Deployment, so it came with its own replica count."""
+    """Whether the user created the Deployment, so that it came with its own replica count."""
     conflict: bool = False
-    """Another controller sets the replicas: decide, but do not change them."""
+    """Whether another controller also sets the replicas. The operator then decides, but does not change them."""
     remembered: bool = False
-    """This is the last known state, because the API server could not be read."""
+    """Whether this is only the last known state, because the API server could not be read."""
     may_grow: bool = False
-    """During a conflict, scale-out and `spec.replicas: 0` are still applied."""
+    """Whether scale-out and `spec.replicas: 0` are still applied despite a conflict."""
     sized_by_us: bool = False
-    """The operator alone wrote the current replica count."""
+    """Whether the operator alone wrote the current replica count."""
     put_to_sleep: bool = False
-    """The workload has no replicas because an operator put it to sleep, perhaps for an earlier AgentDeployment."""
+    """Whether the workload has no replicas because an operator put it to sleep, perhaps for an earlier object."""
     old_ready_replicas: int = 0
     """Ready pods of older ReplicaSets. In a rollout they keep serving, and their ReplicaSets share any scale-out."""
     cannot_create_pods: bool = False
-    """A quota or an admission policy refuses new pods, or a rollout has passed its deadline."""
+    """Whether a quota or an admission policy refuses new pods, or a rollout has passed its deadline."""
     image: str = ""
     """Image of the agent container in the pod template; empty if it is not known."""
     worker_gate: bool = False
-    """The pods have a gate without an inbound port. It sees no runs, and does not delay SIGTERM."""
+    """Whether the pods have a gate without an inbound port. Such a gate sees no runs, and does not delay SIGTERM."""
     ignores_readiness: bool = False
-    """The workload's controller may remove a ready pod before one that has not started, as a StatefulSet does."""
+    """Whether the controller may remove a ready pod before one that has not started, as a StatefulSet does."""
     workers_pending: bool = False
-    """Some pods have not yet reported the worker count that a scale-in relies on."""
-    pod_runs_unknown: bool = False
-    """The in-flight runs of some ready pod are unknown, so the pods to remove cannot be chosen.
+    """Whether some pods have not yet reported the worker count that a scale-in relies on.
 
-    The operator checks this and `workers_pending` only when a decision would scale in, and then decides again.
+    The operator checks this only when a decision would scale in, and then decides again.
+    """
+    pod_runs_unknown: bool = False
+    """Whether the runs of some ready pod are unknown, so that the idlest pods cannot be chosen for removal.
+
+    Like `workers_pending`, it is checked only when a decision would scale in.
     """
     removal: Removal | None = None
-    """None if the operator can choose the pods to remove. It is also set only when a decision would scale in."""
+    """The pods that the workload's controller would remove. It is None if the operator can choose them, and whenever
+    the decision would not scale in."""
     standby: Standby | None = None
-    """None for a service that does not sleep."""
+    """The gate that holds requests while the service sleeps; None for a service that never does."""
     pod_memory: tuple[PodMemory, ...] | None = None
-    """All pods, including terminating ones. They are read only while a leak is near its deadline or may be hidden."""
+    """The memory of all pods, including terminating ones. It is None unless a leak is near its deadline or may be
+    hidden by a larger pod."""
     cpu_request_cores: float | None = None
+    """The CPU request in the pod template. It is only compared with the recommended size."""
     memory_request_bytes: int | None = None
-    """The requests in the pod template. They are only compared with the recommended size."""
+    """The memory request in the pod template. It is only compared with the recommended size."""
     template: str = ""
     """A hash of the pod template without what the operator changes in it; empty if it is not known."""
 
     @property
     def version(self) -> str:
-        """What the pods run, and at which size. What was learned for another version is tested again."""
-        return f"{self.template or self.image} {self.memory_limit_bytes} {self.cpu_limit_cores}" if self.image else ""
+        """A key for what the pods run and for their limits; empty if the image is unknown.
+
+        When it changes, the operator tests again what it has learned about the pods.
+        """
+        if not self.image:
+            return ""
+        return f"{self.template or self.image} {self.memory_limit_bytes} {self.cpu_limit_cores}"
 
     @property
     def unavailable_replicas(self) -> int:

@@ -1,4 +1,4 @@
-"""The resources that the pods of one image have used."""
+"""The memory and CPU that the pods of one image have used. `estimators.memory.usage` measures them."""
 
 from __future__ import annotations
 
@@ -7,21 +7,30 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """The evidence for a recommended pod size. The peaks decay over about a week. Only the plateau affects scaling."""
+    """The evidence for the pod size that the operator recommends.
+
+    The peaks decay slowly, so that they outlast a quiet weekend. A new image starts without evidence. Leak detection
+    also reads `plateau_bytes` and `killed_bytes`. The other fields do not affect scaling.
+    """
 
     image: str = ""
+    """The image that was measured."""
     seconds: float = 0.0
+    """The time for which its pods have been measured."""
     runs: float = 0.0
-    """The time for which pods were measured, and the runs that they completed in it."""
+    """The runs that they completed in that time."""
     peak_bytes: float = 0.0
+    """The highest memory of any pod."""
     cores: float = 0.0
+    """The CPU use of an average pod, smoothed over a few minutes; 0 if it is unknown."""
     peak_cores: float = 0.0
-    """The CPU use of an average pod, smoothed over a few minutes, and its peak. Both are 0 if it is unknown."""
+    """The highest value of `cores`."""
     killed_bytes: float = 0.0
     """The memory limit at which a pod was last OOMKilled; 0 if none was."""
     grown_bytes: float = 0.0
+    """The value of `peak_bytes` when it last rose clearly."""
     grown_seconds: float = 0.0
-    """The memory peak and the measured time when that peak last rose by a full step."""
+    """The value of `seconds` at that time. The difference shows for how long memory has stopped growing."""
     floors_bytes: tuple[float, ...] = ()
     """The lowest memory of the largest pod in each of the last few periods. The last period is in progress."""
     plateau_bytes: float = 0.0
@@ -29,3 +38,4 @@ class Usage:
 
 
 UNMEASURED = Usage()
+"""The usage before any pod has been measured."""

@@ -1,4 +1,4 @@
-"""Shortcuts for frozen values: fast copies, and the reuse of a result."""
+"""Two helpers that make a decision on frozen values fast: a cheap copy, and the reuse of a function's last result."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ else:
             TypeError: A field does not exist.
         """
         fields = value.__dict__ | changes
-        if len(fields) > len(value.__dict__):
+        has_unknown_field = len(fields) > len(value.__dict__)
+        if has_unknown_field:
             raise TypeError(f"no field of {type(value).__name__}: {sorted(changes.keys() - value.__dict__.keys())}")
-        changed = object.__new__(type(value))
-        object.__setattr__(changed, "__dict__", fields)
-        return changed
+        copy = object.__new__(type(value))
+        object.__setattr__(copy, "__dict__", fields)  # a frozen class forbids the usual assignment
+        return copy
 
 
 _Args = ParamSpec("_Args")
@@ -34,23 +35,29 @@ _Result = TypeVar("_Result")
 
 
 def last_result(function: Callable[_Args, _Result]) -> Callable[_Args, _Result]:
-    """Make a pure function of frozen values reuse its last result while it gets the very same objects.
+    """Decorate a pure function of frozen values, so that it reuses its last result for the very same arguments.
 
-    Several rules of one decision ask the same question. `functools.cache` would hash the whole state for each.
+    Several rules of one decision ask the same question about the same context. `functools.cache` would hash the whole
+    state for each call. This cache has one entry, and compares the arguments by identity. Calls with keyword arguments
+    bypass it.
     """
-    last: tuple[tuple[object, ...], _Result] | None = None
+    last_call: tuple[tuple[object, ...], _Result] | None = None
 
     @wraps(function)
-    def reusing(*args: _Args.args, **keywords: _Args.kwargs) -> _Result:
-        nonlocal last
+    def with_last_result(*args: _Args.args, **keywords: _Args.kwargs) -> _Result:
+        nonlocal last_call
         if keywords:
             return function(*args, **keywords)
-        known = last  # read once, in case of another thread
-        if known is None or len(args) != len(known[0]) or not all(map(is_, args, known[0])):
-            known = last = args, function(*args, **keywords)
-        return known[1]
+        cached_call = last_call  # read only once, because another thread may replace it
+        if cached_call is not None:
+            cached_args, cached_result = cached_call
+            if len(args) == len(cached_args) and all(map(is_, args, cached_args)):
+                return cached_result
+        result = function(*args, **keywords)
+        last_call = (args, result)
+        return result
 
-    return reusing
+    return with_last_result
 
 
 __all__ = ["last_result", "replace"]

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import re
 
-_COUNTED = re.compile(r"(\d[\d.,]*)((?: [a-z-]+){1,2})\(s\)")
+_NUMBER_WITH_NOUN = re.compile(r"(?P<number>\d[\d.,]*)(?P<words>(?: [a-z-]+){1,2})\(s\)")
+"""A number, one or two words, and the marker `(s)`, such as `3 busy pod(s)`."""
+
+_TIME_UNITS = ((86_400, "day"), (3600, "hour"))
+"""The seconds and the name of each unit above the minute, largest first."""
 
 
 def counted(number: float, noun: str) -> str:
     """Return a number with its noun, such as `1 replica` or `0.9 queued runs`. The plural must end in a plain s."""
     shown = rounded(number)
-    return f"{shown} {noun}{'' if shown == '1' else 's'}"
+    return f"{shown} {noun}{_plural_ending(shown)}"
 
 
 def rounded(number: float) -> str:
@@ -22,10 +26,20 @@ def rounded(number: float) -> str:
 
 def duration(seconds: float) -> str:
     """Format a time in its largest whole unit, such as `15 minutes` or `3 days`."""
-    size, unit = (86_400, "day") if seconds >= 86_400 else (3600, "hour") if seconds >= 3600 else (60, "minute")
-    return counted(seconds // size, unit)
+    for unit_seconds, unit in _TIME_UNITS:
+        if seconds >= unit_seconds:
+            return counted(seconds // unit_seconds, unit)
+    return counted(seconds // 60, "minute")
 
 
 def pluralized(text: str) -> str:
     """Resolve each `(s)` of a filled-in template by the number before it: `1 busy pod(s)` becomes `1 busy pod`."""
-    return _COUNTED.sub(lambda found: f"{found[1]}{found[2]}{'' if found[1] == '1' else 's'}", text)
+    return _NUMBER_WITH_NOUN.sub(_resolve_marker, text)
+
+
+def _resolve_marker(match: re.Match[str]) -> str:
+    return f"{match['number']}{match['words']}{_plural_ending(match['number'])}"
+
+
+def _plural_ending(shown_number: str) -> str:
+    return "" if shown_number == "1" else "s"
