@@ -41,9 +41,13 @@ _NOISE: Final = {
     SignalName.CPU_CORES: 0.02,
     SignalName.SCRAPE_WAIT: 0.05,
     SignalName.PROBE_RATE: 0.1,
+    SignalName.GATE_THROTTLED_RATIO: 0.02,
     SignalName.IDLE_TIME: inf,
 }
-"""How far these signals may move during a rest, each in its own unit. They are never constant in an unused service."""
+"""How far these signals may move during a rest, each in its own unit. They are never constant in an unused service.
+
+Slow probes have no tolerance. Their share in idle pods is the baseline against which a pod later counts as full.
+"""
 _SIGNS_OF_USE: Final = (
     SignalName.IN_FLIGHT,
     SignalName.QUEUE_DEPTH,

@@ -123,7 +123,12 @@ def test_noise_in_memory_and_cpu_does_not_end_a_rest():
     def script(loop):
         chance = random.Random(0)
         for _ in range(100):
-            idle(loop, 1, memory_max_bytes=chance.uniform(200, 201) * MEBIBYTE, cpu_cores=chance.uniform(0.0, 0.01))
+            noise = {
+                "memory_max_bytes": chance.uniform(200, 201) * MEBIBYTE,
+                "cpu_cores": chance.uniform(0.0, 0.01),
+                "gate_throttled_ratio": chance.uniform(0.0, 0.01),
+            }
+            idle(loop, 1, **noise)
 
     assert compared(script)[1] > 85
 
