@@ -36,7 +36,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo kind-up kind-down test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two e2e-tutorials check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo kind-up kind-down test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two e2e-tutorials check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-gate-limits bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -180,8 +180,11 @@ bench-scale: linux setup ## Measure the operator with N objects on a real contro
 bench-wake: tools ## Measure the first response after sleep and the cost of a standby gate, on kind (about 15 minutes)
 	$(BIN)/python -m benchmarks.wake
 
-bench-gate: linux setup ## Measure the gate's overhead against a direct connection and Go's reverse proxy (BASELINE=ref adds other commits, JSON=file saves the results)
+bench-gate: linux setup ## Measure the gate's CPU per token and overhead against a direct connection and Go's reverse proxy (BASELINE=ref adds other commits, JSON=file saves the results)
 	$(BIN)/python -m benchmarks.gate $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
+
+bench-gate-limits: linux setup ## Measure on kind what the gate's CPU limits do to streams (about 10 minutes)
+	$(BIN)/python -m benchmarks.gate.limits
 
 bench-traces: setup ## Download the public traces (330 MB) and derive the loads of bench-control (MIRROR=url replaces GitHub)
 	$(BIN)/python -m benchmarks.traces $(if $(MIRROR),--mirror $(MIRROR))

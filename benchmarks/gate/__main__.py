@@ -14,10 +14,10 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from benchmarks.gate import cases, fairness, nesting, offers, overhead, provider, report, sharing
+from benchmarks.gate import cases, fairness, nesting, offers, overhead, provider, report, sharing, tokens
 from benchmarks.gate.pods import ROOT
 
-PARTS = ("overhead", "waits", "offers", "disruption", "provider", "cases", "fairness", "nesting")
+PARTS = ("tokens", "overhead", "waits", "offers", "disruption", "provider", "cases", "fairness", "nesting")
 REPORT = ROOT / "benchmarks/gate.md"
 
 
@@ -25,17 +25,18 @@ def main() -> None:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.gate", description=__doc__)
     parser.add_argument("--part", action="append", choices=PARTS, help="run only this part; can be repeated")
     parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--seconds", type=float, default=10.0, help="duration of each overhead and offers measurement")
+    parser.add_argument("--seconds", type=float, default=10.0, help="duration of a turn in tokens, overhead and offers")
     parser.add_argument("--load-seconds", type=float, default=60.0, help="duration of the load in the part waits")
     parser.add_argument("--gates", type=int, default=100, help="number of gates in the part offers")
     parser.add_argument(
-        "--baseline", action="append", default=[], help="add this commit to the parts overhead and cases"
+        "--baseline", action="append", default=[], help="add this commit to the parts tokens, overhead and cases"
     )
     parser.add_argument("--json", type=Path, help="write the result rows to this file")
     args = parser.parse_args()
     _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (min(hard, 16_384), hard))  # each queued run is an open connection
     measure: dict[str, Callable[[Path], Sequence[Any]]] = {
+        "tokens": lambda directory: tokens.measure_all(directory, args.rounds, args.seconds, args.baseline),
         "overhead": lambda directory: overhead.measure_all(directory, args.rounds, args.seconds, args.baseline),
         "waits": lambda directory: asyncio.run(sharing.waits(directory, args.load_seconds)),
         "offers": lambda directory: asyncio.run(offers.rates(directory, args.gates, args.seconds / 2)),

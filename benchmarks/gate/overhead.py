@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import compileall
-import os
-import subprocess
 import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -16,10 +13,9 @@ from statistics import median
 
 import psutil
 
-from benchmarks.baseline import PACKAGES, source_of
 from benchmarks.gate import client
 from benchmarks.gate.pods import ROOT, gate_process
-from harness.builder import go, go_environment
+from benchmarks.gate.proxies import build_reverse_proxy, compile_gate, gate_of
 from harness.process import Process, free_port, serves
 
 RATE = 200.0
@@ -86,23 +82,10 @@ def follow(ways: Sequence[Way], rounds: int, seconds: float) -> None:
         way.row.streams_mebibytes = way.mebibytes
 
 
-def _gate_of(commit: str, current: Process) -> Process:
-    """Return the same command for the source of another commit."""
-    source = source_of(commit, current.log.with_suffix(".source"))
-    compileall.compile_dir(source, quiet=1)
-    argv = [each.replace("--listen=", "--door=") for each in current.argv]  # the name that every gate accepts
-    return Process(argv, current.log, env={"PYTHONPATH": os.pathsep.join(PACKAGES)}, cwd=source)
-
-
 def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequence[str] = ()) -> list[Row]:
     """Measure all paths to one agent, including the gates of the commits in `baselines`."""
-    subprocess.run(
-        [go(), "build", "-o", directory / "reverse_proxy", ROOT / "benchmarks/gate/reverse_proxy.go"],
-        check=True,
-        env={**os.environ, **go_environment()},
-    )
-    for package in PACKAGES:  # the image has bytecode too
-        compileall.compile_dir(ROOT / package, quiet=1)
+    reverse_proxy = build_reverse_proxy(directory)
+    compile_gate()
     agent, alone, sharing, peer, proxy = (free_port() for _ in range(5))
     url = f"http://127.0.0.1:{agent}"
     admins = {port: free_port() for port in (alone, sharing, peer)}
@@ -111,7 +94,7 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
         port: gate_process(directory, url, port, admin, "--workers=10000", *([] if port == alone else [group]))
         for port, admin in admins.items()
     }
-    go_proxy = Process([directory / "reverse_proxy", f"127.0.0.1:{proxy}", url], directory / "go.log")
+    go_proxy = Process([reverse_proxy, f"127.0.0.1:{proxy}", url], directory / "go.log")
     server = Process([sys.executable, "-m", "benchmarks.gate.agent", str(agent)], directory / "agent.log", cwd=ROOT)
     ways = [
         Way("direct", agent, None),
@@ -123,7 +106,7 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
         port, admin = free_port(), free_port()
         admins[port], gates[port] = (
             admin,
-            _gate_of(commit, gate_process(directory, url, port, admin, "--workers=10000")),
+            gate_of(commit, gate_process(directory, url, port, admin, "--workers=10000")),
         )
         ways.append(Way(f"gate of {commit}", port, gates[port]))
     with ExitStack() as stack:

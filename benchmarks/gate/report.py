@@ -8,20 +8,46 @@ from benchmarks.gate import cases as played
 from benchmarks.gate import fairness as fair
 from benchmarks.gate import nesting as nested
 from benchmarks.gate import provider as providers
-from benchmarks.gate import sharing
+from benchmarks.gate import sharing, streaming
+from benchmarks.gate import tokens as streamed
 from benchmarks.gate.offers import OfferRate
 from benchmarks.gate.overhead import Row
 from benchmarks.gate.sharing import Disruption, Waits
 
+MAX_TOKEN_CPU_RELATIVE_TO_GO = 3.0
+"""A ratio, because the CPU time of a token differs more between machines than between versions."""
 MAX_LATE_PERCENT = 1.0
 MAX_ADDED_MS, MAX_CPU_MS, MIN_RUNS_A_SECOND = 1.5, 1.2, 1200
 MAX_REST_MEBIBYTES, MAX_STREAMS_MEBIBYTES, MAX_START_CPU_SECONDS = 45.0, 49.0, 1.0
 MIN_BATCH_GAIN = 1.4
 
 
+def tokens(rows: Sequence[streamed.Row]) -> str:
+    """Format the CPU time of a token."""
+    load_average = max(row.load_average for row in rows)
+    return section(
+        "CPU per token",
+        f"A run streams {streaming.TOKENS_PER_RUN} tokens at {streaming.TOKENS_PER_SECOND} per second through both "
+        "proxies, with TLS to the provider. The target is at most\n"
+        f"{MAX_TOKEN_CPU_RELATIVE_TO_GO:g} times the CPU time of Go's proxy. The machine's load average reached "
+        f"{load_average:.1f}.",
+        "Streams | Proxy | CPU per token, ms | Relative to Go | CPU, millicores",
+        (
+            (
+                row.streams,
+                row.proxy,
+                f"{row.cpu_ms_per_token:.3f}",
+                _marked(f"{row.relative_to_go:.2f}", missed=row.relative_to_go > MAX_TOKEN_CPU_RELATIVE_TO_GO),
+                f"{row.millicores:.0f}",
+            )
+            for row in rows
+        ),
+    )
+
+
 def overhead(rows: Sequence[Row]) -> str:
     """Format the cost of each path to the agent. The first row is the direct one."""
-    return _section(
+    return section(
         "Overhead",
         "One agent with free workers. [README.md](README.md#make-bench-gate) lists the targets.",
         "Path | p50, ms | p99, ms | CPU per run, ms | Runs per second | Token delay, ms | MiB at rest "
@@ -45,7 +71,7 @@ def overhead(rows: Sequence[Row]) -> str:
 
 def waits(rows: Sequence[Waits]) -> str:
     """Format the queue waits."""
-    return _section(
+    return section(
         "Queue wait",
         f"{sharing.PODS} gates with {sharing.WORKERS} workers each at {sharing.LOAD:.0%} load. Runs take "
         f"{sharing.RUN_SECONDS} s on average. A run is late if it waits more than {sharing.LATE_SECONDS} s or fails.\n"
@@ -65,7 +91,7 @@ def waits(rows: Sequence[Waits]) -> str:
 
 def offers(rows: Sequence[OfferRate]) -> str:
     """Format the offer rates."""
-    return _section(
+    return section(
         "Offer rate",
         "All workers are busy, so every offer is declined. The rate must follow the pods that have a queue, not the "
         "queued runs.",
@@ -82,7 +108,7 @@ def offers(rows: Sequence[OfferRate]) -> str:
 
 def disruption(rows: Sequence[Disruption]) -> str:
     """Format the failures."""
-    return _section(
+    return section(
         "Kill and rolling update",
         f"One of {sharing.PODS} gates is killed under load, and then the others are replaced, two at a time. Clients "
         "do not retry.\nOnly the runs on the killed pod, or passing through it, may fail.",
@@ -99,7 +125,7 @@ def disruption(rows: Sequence[Disruption]) -> str:
 
 def provider(rows: Sequence[providers.Row]) -> str:
     """Format the runs that survive rate limits and outages."""
-    return _section(
+    return section(
         "Provider limits and outages",
         f"A run makes {providers.CALLS} calls of about 1 s through the OpenAI SDK, and all paths get the same runs. "
         f"The rate limit is {providers.CALLS_PER_SECOND:g} calls\nper second. Where other calls are throttled, they "
@@ -119,7 +145,7 @@ def provider(rows: Sequence[providers.Row]) -> str:
 
 def cases(rows: Sequence[played.Row]) -> str:
     """Format the cases from field reports."""
-    return _section(
+    return section(
         "Agents and faults",
         "Real gates run between mocks, on a clock that skips idle time. An agent with a fallback or with optional "
         "calls has\n`neverHold`, if its gate knows the option. A gate must finish no fewer runs than no gate, and "
@@ -161,7 +187,7 @@ def fairness(rows: Sequence[fair.Row]) -> str:
         )
 
     low, high = fair.BUSY_WORKERS[fair.VARYING]
-    return _section(
+    return section(
         "Users beside a batch",
         f"{fair.PODS} real gates with {fair.WORKERS} workers each share a queue, on a clock that skips idle time. Runs "
         f"take {fair.RUN_SECONDS:g} s on average.\nOne client sends {fair.BATCH_CONCURRENCY} runs at a time for "
@@ -177,7 +203,7 @@ def fairness(rows: Sequence[fair.Row]) -> str:
 
 def nesting(rows: Sequence[nested.Row]) -> str:
     """Format the parents that finish."""
-    return _section(
+    return section(
         "Nested runs",
         f"Parents fill all {nested.WORKERS} workers of each new gate. Each then calls a child that looks like any "
         f"other request.\nWith extra runs, all parents must finish within {nested.PATIENCE_SECONDS:g} s.",
@@ -193,7 +219,8 @@ def nesting(rows: Sequence[nested.Row]) -> str:
     )
 
 
-def _section(title: str, text: str, columns: str, rows: Iterable[Sequence[object]]) -> str:
+def section(title: str, text: str, columns: str, rows: Iterable[Sequence[object]]) -> str:
+    """Format a heading, a paragraph and a table."""
     rule = "|---" * (columns.count("|") + 1) + "|"
     lines = ("| " + " | ".join(map(str, row)) + " |" for row in rows)
     return "\n".join([f"## {title}", "", text, "", f"| {columns} |", rule, *lines, ""])
