@@ -288,7 +288,7 @@ class Reason(StrEnum):
     MESH_PROXY_WAITS = "MeshProxyWaits"
     """On `DrainAtRisk` (False). The mesh proxy is a native sidecar, or is configured to delay its exit."""
     GATE_CPU_LIMIT = "GateCPULimit"
-    """On `GateThrottled` (True). The CPU limit has recently stopped a gate for more than a quarter of the time, so
+    """On `GateThrottled` (True). The CPU limit has recently stopped a gate for more than a tenth of the time, so
     responses start late and tokens arrive in bursts. Raise the CPU in `spec.gate.resources`, or lower
     `spec.tuning.workers.max` to spread the streams over more pods."""
     NO_CALLS = "NoCalls"

@@ -27,8 +27,9 @@ MIN_AGREEING: Final = 3
 """The number of observations that must agree before a condition is set."""
 MIN_EVENTS: Final = 10.0
 """The fewest runs or calls, in ten minutes or since the egress proxy was enabled, that allow a conclusion."""
-MAX_THROTTLED_RATIO: Final = 0.25
-"""The share of the time for which its CPU limit may stop a gate. The throttling of a start stays below it."""
+MAX_THROTTLED_RATIO: Final = 0.1
+"""The share of the time for which its CPU limit may stop a gate. On a busy node, a gate spends much of each period
+waiting for a core, so even one that is throttled in most periods is stopped for only a quarter of the time."""
 _WINDOW_SECONDS: Final = 600.0
 _MAJORITY: Final = 0.5
 _RATES: Final = (

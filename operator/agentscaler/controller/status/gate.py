@@ -67,9 +67,9 @@ _THROTTLED: Final = Condition(
     True,
     Reason.GATE_CPU_LIMIT,
     f"The container {CONTAINER} is throttled at its CPU limit, so responses start late and tokens arrive in bursts. "
-    "Raise its CPU limit in spec.gate.resources. A limit of 1 is the most that a gate can use. To keep the Guaranteed "
-    "QoS class, set equal requests and limits for both CPU and memory. Alternatively, lower spec.tuning.workers.max "
-    "to spread the streams over more pods.",
+    "Raise its CPU request and limit in spec.gate.resources. A gate cannot use more than one core. To keep the "
+    "Guaranteed QoS class, set equal requests and limits for both CPU and memory. Alternatively, lower "
+    "spec.tuning.workers.max to spread the streams over more pods.",
 )
 _NORMAL: Final = (
     Condition(_BYPASSED, False, Reason.THROUGH_GATE, "Clients connect through the gate."),

@@ -114,8 +114,8 @@ def test_either_sign_of_background_work_sets_one_condition() -> None:
 @pytest.mark.parametrize(
     ("later", "evidence"),
     [
-        (Signal(0.6, Health.FRESH), Evidence.CONFIRMED),
-        (Signal(0.1, Health.FRESH), Evidence.REFUTED),
+        (Signal(0.23, Health.FRESH), Evidence.CONFIRMED),
+        (Signal(0.06, Health.FRESH), Evidence.REFUTED),
         (Signal(None, Health.EMPTY), Evidence.REFUTED),
         (Signal(None, Health.ERROR), Evidence.CONFIRMED),
     ],
