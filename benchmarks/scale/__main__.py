@@ -44,7 +44,8 @@ def main() -> None:
         console.print(text, style="dim", markup=False)
 
     sizes = sorted(set(arguments.objects))
-    planned = agents(sizes[-1], arguments.fleet)
+    reacts = Use.BUSY in FLEETS[arguments.fleet] and not arguments.no_react
+    planned = agents(sizes[-1], arguments.fleet, reacts=reacts)
     stages = [
         Stage(planned, arguments.scrape_seconds, log=None if baseline else arguments.log, baseline=baseline)
         for baseline in ("", *arguments.baseline)
@@ -53,7 +54,7 @@ def main() -> None:
         sizes,
         arguments.rest_seconds,
         arguments.cpu_limit,
-        reacts=Use.BUSY in FLEETS[arguments.fleet] and not arguments.no_react,
+        reacts=reacts,
         rules=arguments.rules,
         shards=arguments.shards,
     )

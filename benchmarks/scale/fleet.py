@@ -15,7 +15,7 @@ WORKERS = 8
 LEAST_RUNS, MOST_RUNS = 1.0, 4.0
 FAST_RUNS = 4.0
 REACTING = 12
-"""The first busy objects have the short interval. Their load is raised in the last phase."""
+"""If the load is raised in the last phase, it is that of the first busy objects. They have the short interval."""
 
 
 class Use(Enum):
@@ -70,13 +70,13 @@ class Agent:
         }
 
 
-def agents(count: int, fleet: str) -> list[Agent]:
+def agents(count: int, fleet: str, *, reacts: bool) -> list[Agent]:
     """Return the objects of one of `FLEETS`. A larger fleet begins with the objects of a smaller one."""
     uses = FLEETS[fleet]
     made = []
     for number in range(count):
         use = uses[number % len(uses)]
-        is_fast = use is Use.BUSY and number < REACTING * len(uses)
+        is_fast = reacts and use is Use.BUSY and number < REACTING * len(uses)
         part = (number * 0.618034) % 1.0  # spread evenly, whatever the count
         runs = FAST_RUNS if is_fast else LEAST_RUNS + (MOST_RUNS - LEAST_RUNS) * part
         made.append(
