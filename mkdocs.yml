@@ -99,6 +99,7 @@ nav:
       - reference/cli.md
       - reference/helm-values.md
       - reference/metrics.md
+      - reference/scaling.md
       - reference/constraints.md
       - reference/capacity.md
       - reference/signals.md
