@@ -177,7 +177,7 @@ class Operator:
     async def _begin(self) -> None:
         """Check the preconditions of the first reconcile pass."""
         if lacking := self._collector.lacking():
-            logger.error("not ready", extra={"mend": lacking})
+            logger.error("not ready", extra={"remedy": lacking})
         await self._resync.first()
         if denied := await self._permissions.check():
             raise CannotStart(denied)

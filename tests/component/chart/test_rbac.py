@@ -87,7 +87,7 @@ async def test_removed_permission_is_reported(
     messages = await check_permissions(accounts, permission.account, 0 if optional else 1)
     if optional:
         assert messages == []
-        messages = [str(vars(record)["mend"]) for record in caplog.records if record.levelno == logging.WARNING]
+        messages = [str(vars(record)["remedy"]) for record in caplog.records if record.levelno == logging.WARNING]
     where = SYSTEM if permission.resource == LEASE_RULE.resource else AGENTS
     (sentence,) = set(messages)
     assert f"namespace {where}" in sentence

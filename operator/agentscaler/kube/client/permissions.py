@@ -121,7 +121,7 @@ async def _review(api: KubeApi, wanted: Sequence[tuple[Rule, Access]]) -> list[t
     for rule, access in denied:
         if not rule.required:
             logger.warning(
-                "an optional permission is missing", extra={"effect": rule.why, "mend": missing_rule(access)}
+                "an optional permission is missing", extra={"effect": rule.why, "remedy": missing_rule(access)}
             )
     return denied
 
@@ -185,7 +185,7 @@ class Permissions:
         lacks_lease = any(rule is LEASE_RULE for rule, _ in denied)
         self.lacking = self._missing if lacks_lease or affected >= set(self._namespaces or ("",)) else ""
         if self._missing and self._missing != before:
-            logger.error("permissions are missing", extra={"mend": self._missing})
+            logger.error("permissions are missing", extra={"remedy": self._missing})
         elif before and not self._missing:
             logger.info("all required permissions are granted again")
 

@@ -165,7 +165,7 @@ class Resync:
         if not listings:
             raise next(iter(refusals.values()))
         for namespace, refusal in refusals.items():
-            logger.error("a namespace is missing or forbidden", extra={"namespace": namespace, "mend": str(refusal)})
+            logger.error("a namespace is missing or forbidden", extra={"namespace": namespace, "remedy": str(refusal)})
         self._forbidden = frozenset(refusals)
         return listings
 

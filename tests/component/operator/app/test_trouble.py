@@ -160,7 +160,7 @@ def test_revoked_permission_is_reported_and_recovers_without_a_restart(
         stalled = until_condition(cluster, namespace, "one", "Stalled", "Forbidden")
         assert f"may not patch deployments/scale.apps in namespace {namespace}" in stalled["message"]
         wait_until(lambda: "deployments/scale" in operator.get("/readyz").text, SLOW_SECONDS, "the missing permission")
-        assert "deployments/scale.apps" in operator.logged("permissions are missing")["mend"]
+        assert "deployments/scale.apps" in operator.logged("permissions are missing")["remedy"]
         grant(cluster, namespace, as_rbac())
         until_ready(operator)
         until_size(cluster, namespace, "one", 3)
@@ -204,7 +204,7 @@ def test_operator_without_a_server_stays_up_and_names_the_setting(  # noqa: PLR0
     config = tmp_path / "config.yaml"
     config.write_text(text)
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, "--config", str(config), prometheus="") as operator:
-        assert remedy in operator.logged("not ready")["mend"]
+        assert remedy in operator.logged("not ready")["remedy"]
         cluster.apply(agent(namespace, "one"))
         assert remedy in until_condition(cluster, namespace, "one", "MetricsAvailable", reason)["message"]
         until_unready(operator, remedy)
@@ -219,7 +219,7 @@ def test_missing_secret_is_reported_and_its_value_is_never_exposed(
     config.write_text(yaml.safe_dump({"prometheus": {"main": server}, "logLevel": "debug"}))
     with running(tmp_path, cluster.kubeconfig, "-n", namespace, "--config", str(config), prometheus="") as operator:
         remedy = f"prometheus.main.bearerTokenFile: file {token} cannot be read"
-        assert remedy in operator.logged("not ready")["mend"]
+        assert remedy in operator.logged("not ready")["remedy"]
         cluster.apply(agent(namespace, "one"))
         lacking = until_condition(cluster, namespace, "one", "MetricsAvailable", "ServerNotConfigured")
         assert (lacking["status"], remedy in lacking["message"]) == ("False", True)
