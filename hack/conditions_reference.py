@@ -21,7 +21,7 @@ _REASONS: Final = """\
 Each entry says where the reason appears, what it means and what to do, if anything. Decisions appear in
 `status.lastDecision`, `status.records`, `agentscaler explain` and `agentscaler history`."""
 _CONSTRAINTS: Final = """\
-These are the label, reason and message of each [constraint](constraints.md), from lowest to highest priority."""
+These are the label, reason and message of each [constraint](constraints.md)."""
 
 
 def generate() -> str:
