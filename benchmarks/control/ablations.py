@@ -67,11 +67,11 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation("limiting old evidence", {"estimators.concurrency.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
         Ablation(
-            "the cap for a shared bottleneck", {"estimators.concurrency.bottleneck.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)
+            "the cap for a shared bottleneck", {"estimators.concurrency.backlog.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)
         ),
         Ablation(
             "the limit on total concurrency",
-            {"estimators.concurrency.bottleneck._may_limit": Returns(False)},
+            {"estimators.concurrency.backlog._may_limit": Returns(False)},
             (x.random_agents(Kind.THRASHING, count=2),),
         ),
         Ablation(
@@ -86,7 +86,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
     "Replicas": (
         Ablation(
             "scale-out for a jump in arrivals",
-            {"estimators.demand.load._coming": Returns(0.0)},
+            {"estimators.demand.load._load_after_jump": Returns(0.0)},
             (_HEALTHY_BURST, _POOL_BURST, _RANDOM_POOLS),
         ),
         Ablation(
@@ -144,10 +144,10 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation("a larger reserve in a new service", {"estimators.memory.fit.TAIL_WARM_UP_SECONDS": 1.0}, _HEAVY),
         Ablation(
             "fewer workers after OOM kills",
-            {"estimators.memory.fit.KILL_FACTOR": 1.0},
+            {"estimators.memory.kills.KILL_FACTOR": 1.0},
             (x.HEAVY_STEADY, x.SUDDEN_GROWTH),
         ),
-        Ablation("the budget for OOM kills", {"estimators.memory.fit.KILL_BUDGET": 0.0}, _HEAVY),
+        Ablation("the budget for OOM kills", {"estimators.memory.kills.KILL_BUDGET": 0.0}, _HEAVY),
         Ablation(
             "the steepest plausible memory line",
             {"estimators.memory.footprint.steepest_line": Argument(1)},
@@ -160,17 +160,17 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation(
             "detecting that runs have grown",
-            {"estimators.memory.footprint._current_run_bytes": Argument(1, ("run",))},
+            {"estimators.memory.growth.current_run_bytes": Argument(1, ("run",))},
             (x.SUDDEN_GROWTH, x.STEEP_GROWTH),
         ),
         Ablation(
             "following a drift in the size of runs",
-            {"estimators.memory.footprint.DRIFT_SAMPLES": 1e-9},
+            {"estimators.memory.regression.DRIFT_SAMPLES": 1e-9},
             (x.SLOW_GROWTH,),
         ),
         Ablation(
             "detecting memory that does not follow runs",
-            {"estimators.memory.footprint.UNRESPONSIVE": 0.0},
+            {"estimators.memory.response.UNRESPONSIVE_SHARE": 0.0},
             (scenario("page-cache"),),
         ),
         Ablation("a share of memory that runs always get", {"estimators.memory.fit.RUN_SHARE": 0.0}, (x.LARGE_BASE,)),

@@ -25,7 +25,7 @@ def cohort(rng, levels, pool=inf, seconds=5.0, runs=10):
 
 
 def learn(cohorts, ceiling=None):
-    learned, ceilings = curve.assumed(1, ceiling), []
+    learned, ceilings = curve.from_results(1, ceiling), []
     for each in cohorts:
         learned = curve.update(learned, each)
         ceilings.append(ceiling := curve.ceiling(learned, ceiling))
@@ -49,8 +49,8 @@ def test_runs_that_are_slow_whenever_pods_are_full_show_no_ceiling_if_the_provid
 def prove(cohorts, **options):
     scores, recent, proven = (), (), 1.0
     for each in cohorts:
-        scores, recent = proof.update(scores, recent, each, 0.25, **options), proof.remembered(recent, each)
-        proven = proof.proven(scores, proven)
+        scores, recent = proof.update(scores, recent, each, 0.25, **options), proof.recent_runs_after(recent, each)
+        proven = proof.proven_concurrency(scores, proven)
     return proven
 
 

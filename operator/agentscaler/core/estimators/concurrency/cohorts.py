@@ -1,8 +1,18 @@
-"""The time scale of the cohorts: how long pods wait before they count a run, and how many runs form one cohort."""
+"""Over which time are runs grouped, so that their durations can be compared?
+
+A pod counts each run a fixed time after it admitted it. That time is the *horizon*. The runs that the pods count within
+a short period were therefore admitted at about the same time, and they form a *cohort*. A short horizon hides the
+duration of every run that outlasts it. A long horizon delays all evidence. This module keeps the horizon at a few run
+times, and joins the counts of successive passes into cohorts.
+
+Invariant: no run is counted in two cohorts.
+
+Example: runs take 100 s on average, so most of them outlast the default horizon of 60 s. The horizon becomes
+2 * 100 + 60 = 260 s, and a cohort then spans about a quarter of that, 65 s.
+"""
 
 from __future__ import annotations
 
-from itertools import accumulate, pairwise
 from math import ceil, inf
 
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort
@@ -10,32 +20,51 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SCRAPES_PER_RATE, Observation, SignalName
 from agentscaler.core.model.state import Capacity
 
-HORIZON_RUNS, MIN_HORIZON_RUNS, MAX_HORIZON_RUNS = 3.0, 1.5, 10.0
-"""A new horizon is the first number of mean run times. It is replaced only outside the other two, because a change
-can make the pods drop the runs that they have not counted yet."""
+HORIZON_RUNS = 3.0
+"""The length of a new horizon, in mean run times. A run can be that many times slower and still show its duration."""
+MIN_HORIZON_RUNS = 1.5
+"""A horizon shorter than this many mean run times is replaced, because too many runs outlast it."""
+MAX_HORIZON_RUNS = 10.0
+"""A horizon longer than this many mean run times is replaced, because it delays the evidence for no gain. The range is
+wide, because a change of the horizon can make the pods drop the runs that they have not counted yet."""
 LONG_HORIZON_RUNS = 2.0
-"""For long runs, it is only this many plus the default horizon, because all evidence is delayed by the horizon."""
-MIN_HORIZON_SECONDS, MAX_HORIZON_SECONDS = 15, 3840
-"""The bounds of the horizon."""
+"""A new horizon is at most this many mean run times plus the default horizon. That is less than `HORIZON_RUNS` for runs
+of over a minute, where the delay of the evidence matters most."""
+MIN_HORIZON_SECONDS = 15
+"""The shortest horizon. It equals the default time between two decisions."""
+MAX_HORIZON_SECONDS = 3840
+"""The longest horizon, a little over an hour. Longer runs give no evidence."""
 COHORTS_PER_HORIZON = 4
-"""A cohort spans this fraction of the horizon, and at least one scrape interval."""
-QUICK_SHARE, QUICK_RUNS = 0.05, 0.25
-"""The horizon ignores the shortest runs that together take the first share of the worker time, if they are more than
-the second share of all runs."""
+"""The number of cohorts that span one horizon. Shorter cohorts have fewer runs to compare. In longer ones, the
+provider's speed has more time to change."""
+QUICK_TIME_SHARE = 0.05
+"""The shortest runs that together take at most this share of the worker time count as quick. They hardly load a pod."""
+MIN_QUICK_RUN_SHARE = 0.25
+"""The horizon ignores quick runs if they are more than this share of all runs. So many of them pull the mean run time
+well below the duration of the runs that load the pod."""
 
 
 def gather_cohort(ctx: DecisionContext) -> Cohort | None:
-    """Return the cohort in progress, extended by the newest runs. No run is counted twice."""
+    """Return the cohort in progress, extended by the runs that the pods have counted since the last pass."""
     return extended(ctx.state.cohort, ctx.observation.cohort, span_seconds(ctx.state.capacity, ctx.observation))
 
 
-def extended(old: Cohort | None, new: Cohort | None, seconds: float) -> Cohort | None:
-    """Return `old` extended by `new`. A cohort that spans `seconds` is complete, so the next one begins."""
-    if old is not None and old.end - old.start >= seconds:
-        old = Cohort(old.end, old.end)
-    if new is None or new.end <= new.start or (old is not None and new.start < old.end):
-        return old
-    return old.joined(new) if old is not None and new.start - old.end < new.end - new.start else new
+def extended(gathered: Cohort | None, newest: Cohort | None, complete_seconds: float) -> Cohort | None:
+    """Return `gathered` extended by `newest`. A cohort that spans `complete_seconds` ends, and the next one begins."""
+    if gathered is not None and gathered.end - gathered.start >= complete_seconds:
+        # The last pass has used this cohort. The next one starts empty, and remembers where this one ended.
+        gathered = Cohort(gathered.end, gathered.end)
+
+    if newest is None or newest.end <= newest.start:
+        return gathered
+    if gathered is None:
+        return newest
+    if newest.start < gathered.end:  # The periods overlap, so some of these runs have been counted already.
+        return gathered
+
+    gap_seconds = newest.start - gathered.end
+    follows_closely = gap_seconds < newest.end - newest.start
+    return gathered.joined(newest) if follows_closely else newest
 
 
 def is_complete(ctx: DecisionContext, cohort: Cohort) -> bool:
@@ -44,38 +73,63 @@ def is_complete(ctx: DecisionContext, cohort: Cohort) -> bool:
 
 
 def span_seconds(capacity: Capacity, observation: Observation) -> float:
-    """Return the least time that a complete cohort spans."""
+    """Return the time that a complete cohort spans: its share of the horizon, and at least one scrape interval."""
     horizon_seconds = capacity.horizon_seconds or DEFAULT_HORIZON_SECONDS
-    seconds = max(horizon_seconds / COHORTS_PER_HORIZON, observation.rate_seconds / SCRAPES_PER_RATE)
-    return 0.9 * seconds  # decisions are not evenly spaced
+    scrape_seconds = observation.rate_seconds / SCRAPES_PER_RATE
+    wanted_seconds = max(horizon_seconds / COHORTS_PER_HORIZON, scrape_seconds)
+    # Decisions are not evenly spaced, so a cohort may be a tenth shorter.
+    return 0.9 * wanted_seconds
 
 
 def applied_horizon(ctx: DecisionContext) -> int:
-    """Return the horizon with which the pods count."""
+    """Return the horizon with which the pods currently count, in seconds."""
     return ctx.state.capacity.horizon_seconds or DEFAULT_HORIZON_SECONDS
 
 
 def horizon(ctx: DecisionContext) -> int | None:
-    """Return the horizon for the current run time, or None while the default will do."""
-    current, seconds = ctx.state.capacity.horizon_seconds, _run_seconds(ctx)
-    if not seconds or MIN_HORIZON_RUNS <= applied_horizon(ctx) / seconds <= MAX_HORIZON_RUNS:
-        return current
-    # For short runs, a longer horizon delays little, and it keeps the durations of a deep overload measurable.
-    wide = min(0.8 * MAX_HORIZON_RUNS * seconds, DEFAULT_HORIZON_SECONDS)
-    usual = min(HORIZON_RUNS * seconds, LONG_HORIZON_RUNS * seconds + DEFAULT_HORIZON_SECONDS)
-    return ceil(min(max(usual, wide, MIN_HORIZON_SECONDS), MAX_HORIZON_SECONDS))
+    """Return the horizon in seconds that the pods should use, or None while their default suits the run time."""
+    run_seconds = _mean_seconds_without_quick_runs(ctx)
+    if not run_seconds or MIN_HORIZON_RUNS <= applied_horizon(ctx) / run_seconds <= MAX_HORIZON_RUNS:
+        return ctx.state.capacity.horizon_seconds
+
+    usual = min(HORIZON_RUNS * run_seconds, LONG_HORIZON_RUNS * run_seconds + DEFAULT_HORIZON_SECONDS)
+    # Short runs get a horizon near the top of the allowed range. It delays the evidence by at most the default horizon,
+    # and it keeps the durations measurable in a deep overload.
+    for_short_runs = min(0.8 * MAX_HORIZON_RUNS * run_seconds, DEFAULT_HORIZON_SECONDS)
+    return ceil(min(max(usual, for_short_runs, MIN_HORIZON_SECONDS), MAX_HORIZON_SECONDS))
 
 
-def _run_seconds(ctx: DecisionContext) -> float:
+def _mean_seconds_without_quick_runs(ctx: DecisionContext) -> float:
     """Return the mean duration of the runs that take almost all of the worker time, or 0 if it is unknown."""
-    mean, buckets = ctx.amount(SignalName.SERVICE_TIME), ctx.observation.service_buckets
-    # The time that the runs of each bucket add to the mean. Both signals are read at different times.
-    pairs = list(pairwise(((0.0, 0.0), *(each for each in buckets if each[0] < inf))))
-    times = [(share - below) * (low + high) / 2 for (low, below), (high, share) in pairs]
-    has_no_tail = bool(pairs) and pairs[-1][1][1] >= 1
-    total = sum(times) if has_no_tail else mean
-    shares = (
-        share for (_, (_, share)), spent in zip(pairs, accumulate(times), strict=True) if spent <= QUICK_SHARE * total
-    )
-    quick = max((share for share in shares if share < 1), default=0.0)
-    return total / (1.0 - quick) if quick > QUICK_RUNS else mean
+    reported_mean = ctx.amount(SignalName.SERVICE_TIME)
+    buckets = [(bound, share) for bound, share in ctx.observation.service_buckets if bound < inf]
+    contributions = _contributions_to_mean(buckets)
+
+    # The mean and the histogram are read at different times, and can disagree. The histogram therefore gives its own
+    # mean, unless some runs are longer than its highest bound.
+    covers_all_runs = bool(buckets) and buckets[-1][1] >= 1
+    mean_seconds = sum(contributions) if covers_all_runs else reported_mean
+
+    quick_shares = []
+    cumulative_seconds = 0.0
+    for (_, share), contribution in zip(buckets, contributions, strict=True):
+        cumulative_seconds += contribution
+        if cumulative_seconds <= QUICK_TIME_SHARE * mean_seconds and share < 1:
+            quick_shares.append(share)
+    quick_share = max(quick_shares, default=0.0)
+
+    if quick_share > MIN_QUICK_RUN_SHARE:
+        return mean_seconds / (1.0 - quick_share)  # The other runs account for almost the whole mean.
+    return reported_mean
+
+
+def _contributions_to_mean(buckets: list[tuple[float, float]]) -> list[float]:
+    """Return the seconds that each bucket adds to the mean run time: its share of the runs times its middle."""
+    contributions = []
+    lower_bound = 0.0
+    share_below = 0.0
+    for upper_bound, share in buckets:
+        contributions.append((share - share_below) * (lower_bound + upper_bound) / 2)
+        lower_bound = upper_bound
+        share_below = share
+    return contributions

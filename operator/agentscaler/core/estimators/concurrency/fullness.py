@@ -1,6 +1,21 @@
-"""Direct signs that a pod is full: its agent refuses runs, its CPU is near the limit, or its probes have to wait.
+"""At which concurrency does a pod show directly that it is full?
 
-They need no comparison of run times, so they take effect within about a minute, however long the runs are.
+There are three direct signs:
+
+- The agent refuses runs above some concurrency. The gates report that *accepted concurrency*.
+- The CPU use approaches the container's limit.
+- Readiness probes have to wait, as with a blocked event loop.
+
+The last two are a *utilization* from 0 to 1: the used share of the CPU limit, and the share of slow probes. As in the
+HPA, utilization counts as proportional to the runs. The result is `full_at`, the runs per pod that would use the whole
+resource. These signs need no comparison of run times, so they take effect within about a minute, however long runs are.
+
+Invariant: a utilization limits the runs only if runs cause it. It must have been clearly lower before, and it must fall
+when the pods get emptier.
+
+Example: an idle pod uses 5 % of its CPU limit, and a pod with 6 runs uses 75 %. A pod would be full at 6 / 0.75 = 8
+runs, so `capacity` plans it for 70 % of that, rounded to 6. If pods with 3 runs later still use 75 %, runs are not the
+cause, and the estimate is dropped.
 """
 
 from __future__ import annotations
@@ -14,91 +29,180 @@ from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.state import Capacity, Sample, Utilization
 from agentscaler.core.model.values import replace
 
-TARGET, SATURATED = 0.7, 0.9
-"""Pods are planned for the first utilization. From the second, the true demand is unknown."""
-CONTRAST = 0.3
-"""Runs explain a utilization only if it has been this much lower. A busy background thread is no reason for pods."""
+TARGET_UTILIZATION = 0.7
+"""The utilization that pods are planned for. The rest is headroom, because runs do not spread evenly over the pods."""
+SATURATED_UTILIZATION = 0.9
+"""From this utilization on, the resource is used up, so the measurement no longer shows how much the runs need."""
+MIN_CONTRAST = 0.3
+"""Runs explain a utilization only if it has been lower by this much. A busy background thread is no reason for pods."""
 TOLERANCE = 1.15
-"""A measurement within this factor of the estimate changes nothing."""
-CPU_SECONDS, PROBES = 30.0, 15.0
-"""One measurement covers this much time, or this many probes."""
-FIRST_HOLD_SECONDS, HOLD_GROWTH, MAX_HOLD_SECONDS = 1200.0, 3.0, 6 * 3600.0
-"""How long the concurrency that an agent accepts outlasts its report. No run exceeds it meanwhile, so only its end can
-disprove it. Finding it again costs a few refused runs, so it is then held longer."""
-HOLD_RUNS = 4.0
-"""It also lasts this many run times, because a gate needs about as long to find it again."""
+"""A measurement within this factor of the estimate changes nothing, so that noise moves no pods."""
+CPU_MEASUREMENT_SECONDS = 30.0
+"""The time over which one measurement of the CPU is averaged, two passes by default. More would delay the reaction."""
+PROBES_PER_MEASUREMENT = 15.0
+"""The number of probes in one measurement. Each probe is only slow or not, so a share needs a number of them."""
+FIRST_HOLD_SECONDS = 1200.0
+"""How long an accepted concurrency is kept after the gates last reported it. No pod exceeds it in that time, so nothing
+can disprove it. It therefore has to expire, although finding it again costs a few refused runs."""
+HOLD_GROWTH = 3.0
+"""Each time an accepted concurrency is found again, it is kept longer by this factor, to refuse fewer runs."""
+MAX_HOLD_SECONDS = 6 * 3600.0
+"""The longest time for which it is kept. An agent whose limit was raised is noticed after at most this time."""
+MIN_HOLD_RUNS = 4.0
+"""It is kept for at least this many mean run times, because a gate needs about as long to find it again."""
 
 
-def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned: int) -> Capacity:
-    """Take in the direct signs. `planned` is the number of runs that a pod is planned for."""
-    if _overflows(ctx):  # runs fail in the queue for certain, whereas these signs may have another cause
-        cpu, probes = (Utilization(lowest=each.lowest) for each in (capacity.cpu, capacity.probes))
-        return replace(capacity, accepted=None, cpu=cpu, probes=probes)
-    capacity = _with_refusals(ctx, capacity)
-    limit, work = ctx.target.cpu_limit_cores, ctx.state.work
-    cpu, probes = capacity.cpu if limit else Utilization(), capacity.probes
-    if work and work[-1].certain and _is_settled(ctx):
-        pods = max(fmean(each.pods for each in work), 1.0)
-        runs = fmean(each.running for each in work) / pods
-        cores = ctx.value(SignalName.CPU_CORES)
-        probed, slow = ctx.value(SignalName.PROBE_RATE), ctx.value(SignalName.SLOW_PROBE_RATE)
-        seconds = ctx.elapsed / ctx.passes
-        for _ in range(ctx.passes):
-            if limit and cores is not None:
-                cpu = _measured(cpu, seconds / CPU_SECONDS, runs, cores / pods / limit, planned)
-            if probed and slow is not None:
-                probes = _measured(probes, probed * seconds / PROBES, runs, slow / probed, planned)
-    return replace(capacity, cpu=cpu, probes=probes)
+def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned_runs: int) -> Capacity:
+    """Return the capacity with the direct signs of this pass. Each pod is currently planned for `planned_runs`."""
+    if _queues_overflow_without_remedy(ctx):
+        # Runs certainly fail in the queue, whereas these signs may have another cause. Their limits are dropped.
+        return replace(
+            capacity,
+            accepted=None,
+            cpu=Utilization(lowest=capacity.cpu.lowest),
+            probes=Utilization(lowest=capacity.probes.lowest),
+        )
+    return _with_utilizations(ctx, _with_refusals(ctx, capacity), planned_runs)
+
+
+def _queues_overflow_without_remedy(ctx: DecisionContext) -> bool:
+    """Return whether the gates reject runs or queue them for over a minute, and no pod can be added."""
+    runs_per_minute = ctx.amount(SignalName.REQUEST_RATE_60) * RATE_SECONDS
+    is_queue_long = ctx.amount(SignalName.QUEUE_DEPTH) > max(runs_per_minute, ctx.amount(SignalName.IN_FLIGHT))
+    cannot_add_pods = ctx.target.ready_replicas >= ctx.policy.replicas.max or late_pod(ctx) is not None
+    return cannot_add_pods and (is_queue_long or ctx.amount(SignalName.REJECTED_RATE) > 0)
 
 
 def _with_refusals(ctx: DecisionContext, old: Capacity) -> Capacity:
-    """Follow the limit that the gates report, unless other pods exceed it."""
-    reported, work = ctx.amount(SignalName.ACCEPTED_CONCURRENCY), ctx.state.work
+    """Renew, replace or expire the concurrency above which the agent refuses runs."""
+    reported = ctx.amount(SignalName.ACCEPTED_CONCURRENCY)
     if old.accepted is not None and reported == old.accepted.value:
         return replace(old, accepted=Sample(ctx.now, reported))
-    # Quick calls and runs that are about to be refused add a few to the busiest pod.
-    if reported >= 1 and work and fmean(each.busiest for each in work) <= TOLERANCE * reported + 1:
-        hold = min(max(HOLD_GROWTH * old.accepted_seconds, FIRST_HOLD_SECONDS), MAX_HOLD_SECONDS)
-        # A single pod cannot tell its own limit from one user's quota.
-        hold = old.accepted_seconds if old.accepted else hold if work[-1].pods > 1 else RATE_SECONDS
-        return replace(old, accepted=Sample(ctx.now, reported), accepted_seconds=hold)
-    seconds = max(old.accepted_seconds, min(HOLD_RUNS * ctx.amount(SignalName.SERVICE_TIME), MAX_HOLD_SECONDS))
-    is_held = old.accepted is None or 0 <= ctx.now - old.accepted.at < seconds
+    if reported >= 1 and _all_pods_stay_within(ctx, reported):
+        return replace(old, accepted=Sample(ctx.now, reported), accepted_seconds=_hold_seconds_for_new_report(ctx, old))
+    if old.accepted is None:
+        return old
+
+    min_hold_seconds = min(MIN_HOLD_RUNS * ctx.amount(SignalName.SERVICE_TIME), MAX_HOLD_SECONDS)
+    is_held = 0 <= ctx.now - old.accepted.at < max(old.accepted_seconds, min_hold_seconds)
     return old if is_held else replace(old, accepted=None)
 
 
-def _overflows(ctx: DecisionContext) -> bool:
-    """Return whether the gates reject runs or queue them for over a minute, and no pod can be added."""
-    queued, ending = ctx.amount(SignalName.QUEUE_DEPTH), ctx.amount(SignalName.REQUEST_RATE_60)
-    is_long = queued > max(ending * RATE_SECONDS, ctx.amount(SignalName.IN_FLIGHT))
-    is_stuck = ctx.target.ready_replicas >= ctx.policy.replicas.max or late_pod(ctx) is not None
-    return is_stuck and (is_long or ctx.amount(SignalName.REJECTED_RATE) > 0)
+def _all_pods_stay_within(ctx: DecisionContext, concurrency: float) -> bool:
+    """Return whether the recent scrapes agree with a reported limit. A pod that serves more runs disproves it."""
+    if not ctx.state.work:
+        return False
+    # Quick runs, and runs that are about to be refused, add a few to the busiest pod.
+    return fmean(scrape.busiest for scrape in ctx.state.work) <= TOLERANCE * concurrency + 1
 
 
-def _is_settled(ctx: DecisionContext) -> bool:
-    """Return whether the rates are free of pod startups, whose CPU use would otherwise cause more startups."""
-    is_ready = ctx.target.ready_replicas >= ctx.target.replicas and not ctx.target.rolling_out
-    return is_ready and ctx.now - ctx.state.startup.seen_at > ctx.observation.rate_seconds
+def _hold_seconds_for_new_report(ctx: DecisionContext, old: Capacity) -> float:
+    """Return how long a newly reported accepted concurrency is kept."""
+    if old.accepted is not None:  # Only the value has changed.
+        return old.accepted_seconds
+    if ctx.state.work[-1].pods > 1:
+        return min(max(HOLD_GROWTH * old.accepted_seconds, FIRST_HOLD_SECONDS), MAX_HOLD_SECONDS)
+    # With a single pod, the agent's own limit looks the same as one user's quota.
+    return RATE_SECONDS
 
 
-def _measured(old: Utilization, weight: float, runs: float, busy: float, planned: int) -> Utilization:
-    """Add a sample. As in the HPA, utilization counts as proportional to the load, and repetition corrects that."""
-    weight, runs, busy = old.weight + weight, old.runs + weight * runs, old.busy + weight * min(busy, 1.0)
-    if weight < 1:
-        return replace(old, weight=weight, runs=runs, busy=busy)
-    runs, busy = runs / weight, busy / weight
-    lowest, full_at, blamed = busy if old.lowest is None else old.lowest, old.full_at, old.blamed
-    if blamed is not None and runs <= TARGET * blamed[0] and (busy < SATURATED or runs < 1):
-        if busy > blamed[1] / TOLERANCE:  # emptier pods are as busy, so something else is the cause
-            return Utilization(lowest=busy)
-        blamed = None
-    estimate = runs / max(busy, CONTRAST / 2)
-    # What an idle pod uses makes the estimate too low, so nearly empty pods can only raise it.
-    counts = busy - lowest >= CONTRAST and runs >= (planned / 2 if busy < TARGET else min(planned / 2, CONTRAST))
-    if full_at is not None and estimate > TOLERANCE * full_at:
-        full_at = None if busy < CONTRAST and runs >= full_at / 2 else sqrt(full_at * estimate)
-    elif counts and (full_at is None or estimate < full_at / TOLERANCE):
-        full_at = estimate if full_at is None or busy > SATURATED else sqrt(full_at * estimate)
-        blamed = blamed or ((runs, busy) if TARGET <= busy < SATURATED or runs < 2 else None)
-    # One low measurement may be chance.
-    return Utilization(lowest=min(lowest, (lowest + busy) / 2), blamed=blamed if full_at else None, full_at=full_at)
+def _with_utilizations(ctx: DecisionContext, capacity: Capacity, planned_runs: int) -> Capacity:
+    """Add one sample for each pass to the measurements of the CPU and of the probes."""
+    cpu_limit = ctx.target.cpu_limit_cores
+    cpu = capacity.cpu if cpu_limit else Utilization()
+    probes = capacity.probes
+    scrapes = ctx.state.work
+    if not (scrapes and scrapes[-1].certain and _is_free_of_startups(ctx)):
+        return replace(capacity, cpu=cpu)
+
+    pods = max(fmean(scrape.pods for scrape in scrapes), 1.0)
+    runs_per_pod = fmean(scrape.running for scrape in scrapes) / pods
+    seconds_per_pass = ctx.elapsed / ctx.passes
+
+    cores = ctx.value(SignalName.CPU_CORES)
+    if cpu_limit and cores is not None:
+        weight = seconds_per_pass / CPU_MEASUREMENT_SECONDS
+        for _ in range(ctx.passes):
+            cpu = _with_sample(cpu, weight, runs_per_pod, cores / pods / cpu_limit, planned_runs)
+
+    probe_rate = ctx.value(SignalName.PROBE_RATE)
+    slow_probe_rate = ctx.value(SignalName.SLOW_PROBE_RATE)
+    if probe_rate and slow_probe_rate is not None:
+        weight = probe_rate * seconds_per_pass / PROBES_PER_MEASUREMENT
+        for _ in range(ctx.passes):
+            probes = _with_sample(probes, weight, runs_per_pod, slow_probe_rate / probe_rate, planned_runs)
+
+    return replace(capacity, cpu=cpu, probes=probes)
+
+
+def _is_free_of_startups(ctx: DecisionContext) -> bool:
+    """Return whether no pod started within the rate window. The CPU use of a startup would cause more startups."""
+    all_pods_are_ready = ctx.target.ready_replicas >= ctx.target.replicas and not ctx.target.rolling_out
+    return all_pods_are_ready and ctx.now - ctx.state.startup.seen_at > ctx.observation.rate_seconds
+
+
+def _with_sample(old: Utilization, weight: float, runs: float, utilization: float, planned_runs: int) -> Utilization:
+    """Add a sample to the measurement in progress, which is complete once the weights add up to 1."""
+    total_weight = old.weight + weight
+    weighted_runs = old.runs + weight * runs
+    weighted_utilization = old.busy + weight * min(utilization, 1.0)
+    if total_weight < 1:
+        return replace(old, weight=total_weight, runs=weighted_runs, busy=weighted_utilization)
+    return _with_measurement(old, weighted_runs / total_weight, weighted_utilization / total_weight, planned_runs)
+
+
+def _with_measurement(old: Utilization, runs: float, utilization: float, planned_runs: int) -> Utilization:
+    """Update `full_at` with a complete measurement of the runs per pod and their utilization, and start the next one.
+
+    Utilization is not really proportional to the runs, so one estimate can be off. Later measurements correct it.
+    """
+    # `blamed` is the measurement for which pods were added. It is tested once those have made the pods emptier.
+    blamed = old.blamed
+    if blamed is not None:
+        blamed_runs, blamed_utilization = blamed
+        pods_are_emptier = runs <= TARGET_UTILIZATION * blamed_runs
+        would_show_relief = utilization < SATURATED_UTILIZATION or runs < 1
+        if pods_are_emptier and would_show_relief:
+            if utilization > blamed_utilization / TOLERANCE:
+                return Utilization(lowest=utilization)  # The pods are as busy as before, so runs are not the cause.
+            blamed = None
+
+    lowest = utilization if old.lowest is None else old.lowest
+    full_at = old.full_at
+    estimate = runs / max(utilization, MIN_CONTRAST / 2)
+    suggests_more_room = full_at is not None and estimate > TOLERANCE * full_at
+    suggests_less_room = full_at is None or estimate < full_at / TOLERANCE
+    if full_at is not None and suggests_more_room:
+        full_at = _raised_full_at(full_at, estimate, runs, utilization)
+    elif suggests_less_room and _is_caused_by_runs(runs, utilization, lowest, planned_runs):
+        full_at = _lowered_full_at(full_at, estimate, utilization)
+        can_be_tested = TARGET_UTILIZATION <= utilization < SATURATED_UTILIZATION or runs < 2
+        if not blamed and can_be_tested:
+            blamed = (runs, utilization)
+
+    # One low measurement may be chance, so the lowest utilization moves only halfway to it.
+    lowest = min(lowest, (lowest + utilization) / 2)
+    return Utilization(lowest=lowest, blamed=blamed if full_at else None, full_at=full_at)
+
+
+def _is_caused_by_runs(runs: float, utilization: float, lowest: float, planned_runs: int) -> bool:
+    """Return whether a measurement may lower `full_at`.
+
+    What an idle pod uses makes the estimate too low, and the more so the emptier the pod is. A pod therefore needs half
+    of its planned runs. If it is at the target utilization already, a fraction of one run is enough.
+    """
+    min_runs = planned_runs / 2 if utilization < TARGET_UTILIZATION else min(planned_runs / 2, MIN_CONTRAST)
+    return utilization - lowest >= MIN_CONTRAST and runs >= min_runs
+
+
+def _raised_full_at(full_at: float, estimate: float, runs: float, utilization: float) -> float | None:
+    """Move halfway to a higher estimate, by the geometric mean. Return None if the resource is no limit after all."""
+    is_idle_although_half_full = utilization < MIN_CONTRAST and runs >= full_at / 2
+    return None if is_idle_although_half_full else sqrt(full_at * estimate)
+
+
+def _lowered_full_at(full_at: float | None, estimate: float, utilization: float) -> float:
+    """Move halfway to a lower estimate, or all the way if it is the first one or the resource is used up."""
+    if full_at is None or utilization > SATURATED_UTILIZATION:
+        return estimate
+    return sqrt(full_at * estimate)

@@ -1,12 +1,23 @@
-"""A pod's capacity, from the provider calls that it keeps open.
+"""How many runs make progress in a pod at once, judging by the provider calls that it keeps open?
 
 A run that makes progress keeps a steady number of calls open on average. A run that waits inside the agent, for a
-thread, a lock or the CPU, keeps none:
+thread, a lock or the CPU, keeps none. The open calls therefore rise with the runs up to the pod's capacity, and are
+flat above it. That bend is the *knee*:
 
     open calls = calls per run * min(runs in the pod, capacity)
 
-No run has to end for this evidence, and a slow provider raises the open calls instead of imitating a ceiling. Each
-level that pods have reached is a candidate for the capacity. The highest one stands for no ceiling.
+Each of `LEVELS` that pods have reached is a *candidate* for the capacity, and the highest one stands for no ceiling.
+The *misfit* of a candidate is the chi-square of the evidence against this formula, so lower is better.
+
+No run has to end for this evidence, so it arrives within minutes. A slow provider raises the open calls instead of
+imitating a ceiling.
+
+Invariant: a conclusion stays until new evidence contradicts it. It therefore outlasts a quiet night, in which the
+evidence itself fades.
+
+Example: a pod has 2.9 open calls with 3 runs, 5.8 with 6 runs, and still 5.8 with 12 runs. Its ceiling is 6. If it had
+been seen only with 3 and 6 runs, it would have no ceiling. The lowest capacity that is still likely would be 5, and the
+pod would be planned for 1.25 * 5 runs, rounded down to 6.
 """
 
 from __future__ import annotations
@@ -19,115 +30,205 @@ from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.values import replace
 
-LIKELY, PLAUSIBLE, CERTAIN = 1.0, 4.0, 10.0
-"""How far the chi-square of a candidate is behind the best one. Beyond the last value, the candidate is ruled out."""
-LEAD = 1.25
-"""A pod is planned for this multiple of the runs that it has shown, because a mistake shows within a minute."""
-MIN_CALLS = 0.5
-"""With fewer open calls in every pod, the agent's real work goes elsewhere. The gate may see only its embeddings."""
+LIKELY = 1.0
+"""A candidate whose misfit is within this much of the best one is about as likely: one standard deviation."""
+PLAUSIBLE = 4.0
+"""A candidate whose misfit is within this much of the best one is still plausible: two standard deviations."""
+CERTAIN = 10.0
+"""A candidate whose misfit exceeds the best one by this much is ruled out: over three standard deviations."""
+PLANNING_FACTOR = 1.25
+"""While no ceiling shows, a pod is planned for this multiple of the runs that it has served. That fills pods enough to
+test the next level, and a mistake shows within a minute."""
+MIN_OPEN_CALLS = 0.5
+"""The open calls that a pod must have at some level before anything is concluded. With fewer, the agent's real work
+goes elsewhere. For example, the gate may see only its embeddings."""
 MAX_CALLS_PER_RUN = 0.8
-"""Above a ceiling, runs have fewer open calls. Otherwise the cause may be less fan-out, or background work."""
-USUAL_CALLS_PER_RUN, USUAL_SPREAD = 0.5, 0.8
-"""A prior for a burst that skips the low levels: the median and the spread of the logarithm. It is never certain."""
+"""A bend is a ceiling only if the runs above it have fewer open calls than this, which shows that some of them wait.
+Otherwise its cause may be less fan-out, or background work."""
+USUAL_CALLS_PER_RUN = 0.5
+"""The median of the open calls per run that is assumed for an unknown agent. This prior matters if a burst skips the
+low levels, so that no bend can be seen. Far fewer calls per run then suggest that runs wait."""
+USUAL_CALLS_SPREAD = 0.8
+"""The standard deviation of the logarithm of that prior, about a factor of 2. It is wide, because agents differ."""
 LEVEL_SECONDS = 240.0
-"""New evidence for a level replaces the old over this many pod-seconds."""
-EVIDENCE_SECONDS, WAITING_SECONDS, MIXED_SECONDS = 900.0, 60.0, 20.0
-"""Evidence fades over the first time. Above a ceiling, it fades over the second once pods are emptier: runs may only
-have been in a slow tool, and no new evidence would replace it. The third applies while it may come from old pods."""
-NOISE_WINDOWS, CORRELATED_WINDOWS = 100.0, 3.0
-"""The noise is a mean over the first number of passes. A long tool wait spans about the second number."""
-RUN_SPREAD, DRIFT, UNSTEADY_DRIFT = 0.15, 0.05, 0.15
-"""Errors that time does not average out: the difference between runs, and changes in the mix of work. The last adds to
-the second as far as runs have no open call, because the provider's speed then matters."""
+"""New evidence for a level replaces the old over this many seconds that pods spend at the level. A longer time would
+average out more noise, and follow a changed agent more slowly."""
+EVIDENCE_SECONDS = 900.0
+"""The time constant with which all evidence fades. Levels that pods reached some minutes apart remain comparable."""
+UNREACHED_EVIDENCE_SECONDS = 60.0
+"""The same for a level above the planned runs that no pod reaches any longer. Its runs may only have been in a slow
+tool, and no new evidence would replace that false ceiling."""
+MIXED_EVIDENCE_SECONDS = 20.0
+"""The same while the evidence may come from the pods of an earlier version. It then lasts only a pass or two."""
+NOISE_PASSES = 100.0
+"""The noise of the open calls is a moving average over this many passes, 25 minutes by default."""
+CORRELATED_PASSES = 3.0
+"""A long wait for a tool spans about this many passes. They are not independent, so the noise is multiplied by it."""
+RUN_SPREAD = 0.15
+"""The relative difference between the open calls of two runs. More runs average it out, but more time does not."""
+DRIFT = 0.05
+"""The relative change of the calls per run that a change in the mix of work causes. Nothing averages it out."""
+PROVIDER_DRIFT = 0.15
+"""The relative change that adds to `DRIFT` as far as runs spend time without an open call. Their share of time in calls
+then depends on the provider's speed."""
 
-_RUNS = {high: (low + 1 + high) / 2 for low, high in pairwise((0, *LEVELS))}
-"""The typical number of runs at each level."""
+_TYPICAL_RUNS = {level: (below + 1 + level) / 2 for below, level in pairwise((0, *LEVELS))}
+"""The middle of each level. For example, level 12 holds the pods with 11 or 12 runs, so it has 11.5."""
 
 
 class _Point(NamedTuple):
+    """The evidence of one level, on logarithmic scales."""
+
     weight: float
+    """The inverse of the variance of `log_calls`."""
     log_runs: float
     log_calls: float
 
 
-def update(old: Knee, new: tuple[CallLevel, ...], seconds: float, *, is_mixed: bool = False) -> Knee:
-    """Return the estimate after the counters have grown by `new` in this time."""
-    levels = _added(old, new, seconds, MIXED_SECONDS if is_mixed else EVIDENCE_SECONDS)
-    knee = replace(_with_noise(old, new), levels=levels, is_suspected=False, is_certain=False)
-    return _judged(knee) if has_calls(knee) else knee
+def update(old: Knee, counted: tuple[CallLevel, ...], seconds: float, *, is_mixed: bool = False) -> Knee:
+    """Return the estimate after one more pass.
+
+    Args:
+        old: The estimate of the last pass.
+        counted: The increase of the pods' counters since then.
+        seconds: The time since then.
+        is_mixed: Whether pods of an earlier version may have contributed to the evidence.
+    """
+    levels = _updated_levels(old, counted, seconds, MIXED_EVIDENCE_SECONDS if is_mixed else EVIDENCE_SECONDS)
+    knee = replace(_with_updated_noise(old, counted), levels=levels, is_suspected=False, is_certain=False)
+    return _with_conclusions(knee) if has_calls(knee) else knee
 
 
 def has_calls(knee: Knee) -> bool:
-    """Return whether the evidence has enough calls for a conclusion."""
-    return any(open_calls(each) >= MIN_CALLS for each in knee.levels)
+    """Return whether the evidence has enough open calls for a conclusion."""
+    return any(open_calls(level) >= MIN_OPEN_CALLS for level in knee.levels)
 
 
 def open_calls(level: CallLevel) -> float:
-    """Return the mean open calls of a pod at a level."""
-    return level.calls_per_run * _RUNS.get(level.concurrency, 0.0)
+    """Return the mean number of open calls in a pod at this level."""
+    return level.calls_per_run * _TYPICAL_RUNS.get(level.concurrency, 0.0)
 
 
-def _judged(knee: Knee) -> Knee:
-    """Draw the conclusions. Earlier ones stay until the evidence contradicts them, so they outlast a quiet night."""
-    top, points = knee.levels[-1].concurrency, _points(knee)
-    misfits = {level: _misfit(points, level) for level in LEVELS if level <= top}
-    best = min(misfits, key=misfits.__getitem__)
-    likely = min(level for level, misfit in misfits.items() if misfit <= misfits[best] + LIKELY)
-    waits = sum(MAX_CALLS_PER_RUN * x.run_seconds - x.call_seconds for x in knee.levels if x.concurrency > best) > 0
-    support = misfits[top] - misfits[best] if waits else 0.0
-    knee = replace(knee, is_suspected=support > PLAUSIBLE, is_certain=support > CERTAIN)
-    if knee.ceiling and misfits.get(knee.ceiling, misfits[top]) <= min(misfits[best] + 2 * LIKELY, misfits[top]):
-        return knee
-    if support > (PLAUSIBLE if knee.ceiling else CERTAIN):
-        return replace(knee, runs=best, ceiling=best)
-    shown = max(knee.runs, int(LEAD * min(likely, _RUNS[top])))
-    return replace(knee, runs=best if knee.is_suspected else shown, ceiling=None)
+def _updated_levels(
+    old: Knee, counted: tuple[CallLevel, ...], seconds: float, evidence_seconds: float
+) -> tuple[CallLevel, ...]:
+    """Fade the sums of each level, and add the new counts to them."""
+    old_sums = {level.concurrency: level for level in old.levels}
+    new_counts = {level.concurrency: level for level in counted}
+    highest_in_use = max([old.runs, *new_counts])
 
+    levels = []
+    for concurrency in sorted(_TYPICAL_RUNS.keys() & (old_sums | new_counts)):
+        nothing = CallLevel(concurrency, 0.0, 0.0)
+        old_sum = old_sums.get(concurrency, nothing)
+        new_count = new_counts.get(concurrency, nothing)
 
-def _with_noise(old: Knee, new: tuple[CallLevel, ...]) -> Knee:
-    """Add how far the new calls are from the earlier ones at the same levels."""
-    rates = {each.concurrency: each.calls_per_run for each in old.levels}
-    pairs = [(x.call_seconds, rates[x.concurrency] * x.run_seconds) for x in new if x.concurrency in rates]
-    if (seconds := sum(seen + expected for seen, expected in pairs) / 2) < 1:
-        return old
-    noise = sum((seen - expected) ** 2 for seen, expected in pairs) / seconds
-    windows = min(max(old.noise_windows, 0.0) + 1, NOISE_WINDOWS)
-    return replace(old, noise_seconds=old.noise_seconds + (noise - old.noise_seconds) / windows, noise_windows=windows)
+        is_unreached = concurrency > highest_in_use
+        fading_seconds = min(evidence_seconds, UNREACHED_EVIDENCE_SECONDS) if is_unreached else evidence_seconds
+        new_pod_seconds = new_count.run_seconds / _TYPICAL_RUNS[concurrency]
+        old_weight = exp(-seconds / fading_seconds - new_pod_seconds / LEVEL_SECONDS)
 
-
-def _added(old: Knee, new: tuple[CallLevel, ...], seconds: float, memory: float) -> tuple[CallLevel, ...]:
-    """Return the sums of each level, without those that amount to less than half a second."""
-    before, added, levels = {x.concurrency: x for x in old.levels}, {x.concurrency: x for x in new}, []
-    reached = max([old.runs, *added])
-    for level in sorted(_RUNS.keys() & (before | added)):
-        was, now = (each.get(level, CallLevel(level, 0.0, 0.0)) for each in (before, added))
-        fading = min(memory, WAITING_SECONDS) if level > reached else memory
-        weight = exp(-seconds / fading - now.run_seconds / _RUNS[level] / LEVEL_SECONDS)
-        runs, calls = weight * was.run_seconds + now.run_seconds, weight * was.call_seconds + now.call_seconds
-        if runs >= level / 2:
-            levels.append(CallLevel(level, runs, max(calls, 0.0)))
+        run_seconds = old_weight * old_sum.run_seconds + new_count.run_seconds
+        call_seconds = old_weight * old_sum.call_seconds + new_count.call_seconds
+        if run_seconds >= concurrency / 2:  # A level is dropped once it amounts to less than half a second of one pod.
+            levels.append(CallLevel(concurrency, run_seconds, max(call_seconds, 0.0)))
     return tuple(levels)
 
 
-def _points(knee: Knee) -> list[_Point]:
+def _with_updated_noise(old: Knee, counted: tuple[CallLevel, ...]) -> Knee:
+    """Update the noise with how far the new call time is from what the earlier evidence predicts for each level."""
+    calls_per_run = {level.concurrency: level.calls_per_run for level in old.levels}
+    seen_and_expected = [
+        (level.call_seconds, calls_per_run[level.concurrency] * level.run_seconds)
+        for level in counted
+        if level.concurrency in calls_per_run
+    ]
+    call_seconds = sum(seen + expected for seen, expected in seen_and_expected) / 2
+    if call_seconds < 1:
+        return old
+
+    noise_of_pass = sum((seen - expected) ** 2 for seen, expected in seen_and_expected) / call_seconds
+    passes = min(max(old.noise_windows, 0.0) + 1, NOISE_PASSES)
+    mean_noise = old.noise_seconds + (noise_of_pass - old.noise_seconds) / passes
+    return replace(old, noise_seconds=mean_noise, noise_windows=passes)
+
+
+def _with_conclusions(knee: Knee) -> Knee:
+    """Decide whether the evidence shows a ceiling, and how many runs a pod may be planned for."""
+    highest_level = knee.levels[-1].concurrency
+    points = _weighted_points(knee)
+    misfits = {candidate: _misfit(points, candidate) for candidate in LEVELS if candidate <= highest_level}
+    best = min(misfits, key=misfits.__getitem__)
+    misfit_without_ceiling = misfits[highest_level]
+
+    support_for_ceiling = misfit_without_ceiling - misfits[best] if _runs_wait_above(knee, best) else 0.0
+    knee = replace(knee, is_suspected=support_for_ceiling > PLAUSIBLE, is_certain=support_for_ceiling > CERTAIN)
+
+    # A known ceiling stays while it fits almost as well as the best candidate, and no worse than "no ceiling".
+    if knee.ceiling:
+        tolerated_misfit = min(misfits[best] + 2 * LIKELY, misfit_without_ceiling)
+        if misfits.get(knee.ceiling, misfit_without_ceiling) <= tolerated_misfit:
+            return knee
+
+    # A first ceiling needs more support than the move of a known one.
+    required_support = PLAUSIBLE if knee.ceiling else CERTAIN
+    if support_for_ceiling > required_support:
+        return replace(knee, runs=best, ceiling=best)
+    if knee.is_suspected:
+        return replace(knee, runs=best, ceiling=None)
+
+    lowest_likely = min(candidate for candidate, misfit in misfits.items() if misfit <= misfits[best] + LIKELY)
+    served_runs = min(lowest_likely, _TYPICAL_RUNS[highest_level])
+    return replace(knee, runs=max(knee.runs, int(PLANNING_FACTOR * served_runs)), ceiling=None)
+
+
+def _runs_wait_above(knee: Knee, concurrency: int) -> bool:
+    """Return whether the runs above a concurrency have, on average, fewer open calls than `MAX_CALLS_PER_RUN`."""
+    missing_call_seconds = sum(
+        MAX_CALLS_PER_RUN * level.run_seconds - level.call_seconds
+        for level in knee.levels
+        if level.concurrency > concurrency
+    )
+    return missing_call_seconds > 0
+
+
+def _weighted_points(knee: Knee) -> list[_Point]:
     """Weigh each level by the inverse of its variance. The weights are the same for all candidates."""
-    noise = CORRELATED_WINDOWS * max(knee.noise_seconds, 0.0) + 1.0
+    noise_seconds = CORRELATED_PASSES * max(knee.noise_seconds, 0.0) + 1.0
+
     # A level without calls counts with a tenth of the mean, so that it has a logarithm.
-    least = sum(each.call_seconds for each in knee.levels) / sum(each.run_seconds for each in knee.levels) / 10
-    busiest = max(each.call_seconds / (each.run_seconds + noise) for each in knee.levels)
-    drift = DRIFT + UNSTEADY_DRIFT * max(1.0 - busiest, 0.2)
+    total_call_seconds = sum(level.call_seconds for level in knee.levels)
+    total_run_seconds = sum(level.run_seconds for level in knee.levels)
+    min_calls_per_run = total_call_seconds / total_run_seconds / 10
+
+    # The noise in the divisor keeps a level with little evidence from setting the maximum.
+    max_calls_per_run = max(level.call_seconds / (level.run_seconds + noise_seconds) for level in knee.levels)
+    share_without_call = max(1.0 - max_calls_per_run, 0.2)
+    drift = DRIFT + PROVIDER_DRIFT * share_without_call
+
     points = []
-    for each in knee.levels:
-        runs = _RUNS[each.concurrency]
-        variance = noise / (each.call_seconds + least * each.run_seconds) + RUN_SPREAD**2 / runs + drift**2
-        points.append(_Point(1 / variance, log(runs), log(runs * max(each.calls_per_run, least))))
+    for level in knee.levels:
+        runs = _TYPICAL_RUNS[level.concurrency]
+        sampling_variance = noise_seconds / (level.call_seconds + min_calls_per_run * level.run_seconds)
+        variance = sampling_variance + RUN_SPREAD**2 / runs + drift**2
+        calls = runs * max(level.calls_per_run, min_calls_per_run)
+        points.append(_Point(1 / variance, log(runs), log(calls)))
     return points
 
 
 def _misfit(points: list[_Point], capacity: int) -> float:
-    """Return the chi-square of the evidence if this is the capacity, with the calls per run that fit best."""
-    most, total = log(capacity), sum(each.weight for each in points)
-    rates = [(weight, log_calls - min(log_runs, most)) for weight, log_runs, log_calls in points]
-    mean = sum(weight * rate for weight, rate in rates) / total
-    unusual = (mean - log(USUAL_CALLS_PER_RUN)) ** 2 / (USUAL_SPREAD**2 + 1 / total)
-    return sum(weight * (rate - mean) ** 2 for weight, rate in rates) + min(unusual, PLAUSIBLE + LIKELY)
+    """Return the chi-square of the evidence if this is the capacity.
+
+    With the right capacity, every level has the same calls per run that makes progress. The misfit is how far the
+    levels disagree on that number, plus how unusual the number is.
+    """
+    log_capacity = log(capacity)
+    # For each level: its weight, and the logarithm of its calls per run that makes progress.
+    log_ratios = [(point.weight, point.log_calls - min(point.log_runs, log_capacity)) for point in points]
+    total_weight = sum(point.weight for point in points)
+    mean_log_ratio = sum(weight * log_ratio for weight, log_ratio in log_ratios) / total_weight
+
+    disagreement = sum(weight * (log_ratio - mean_log_ratio) ** 2 for weight, log_ratio in log_ratios)
+    distance_from_prior = (mean_log_ratio - log(USUAL_CALLS_PER_RUN)) ** 2 / (USUAL_CALLS_SPREAD**2 + 1 / total_weight)
+    # The prior alone can raise the suspicion of a ceiling, but can never make it certain.
+    return disagreement + min(distance_from_prior, PLAUSIBLE + LIKELY)

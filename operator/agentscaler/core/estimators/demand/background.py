@@ -1,7 +1,14 @@
-"""Runs that no request shows: the jobs of a queue worker, and work that continues after a response.
+"""How many runs are in progress that no request shows?
 
-Gates estimate them from provider calls. Time in tools is invisible to a gate, and so is work that waits inside the
-agent, so the estimate is a lower bound. It can add replicas and keep them, but never removes any.
+These *background runs* are the jobs of a queue worker, and work that continues after a response. Gates estimate them
+from the provider calls that pass through them. A gate sees neither the time in tools nor work that waits inside the
+agent.
+
+Invariant: the estimate is a lower bound. It can add replicas and keep them, but a low estimate is no reason to remove
+any.
+
+Example: the gates of 5 queue workers see 2 background runs. If the broker also reports 2 running jobs, at most 2 pods
+are busy, and the gates show which. If it reports 3, one job makes no calls and could be in any pod.
 """
 
 from __future__ import annotations
@@ -12,7 +19,8 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import Health, SignalName
 
 HEADROOM = 0.25
-"""Share of spare capacity if no queue reports a backlog. Full pods then show no excess, so only this adds a pod."""
+"""The share of spare capacity for background runs if no queue reports the waiting work. Full pods then show no excess
+load, so only this headroom adds a pod."""
 
 
 def runs(ctx: DecisionContext) -> float:
@@ -21,20 +29,22 @@ def runs(ctx: DecisionContext) -> float:
 
 
 def has_failed(ctx: DecisionContext) -> bool:
-    """Return whether the estimate exists but cannot be trusted."""
-    name = SignalName.BACKGROUND_RUNS
-    return ctx.value(name) is None and ctx.observation.signal(name).health is not Health.EMPTY
+    """Return whether the estimate should exist but cannot be trusted. A service that has no such metric is fine."""
+    is_absent = ctx.observation.signal(SignalName.BACKGROUND_RUNS).health is Health.EMPTY
+    return ctx.value(SignalName.BACKGROUND_RUNS) is None and not is_absent
 
 
 def busy_workers(ctx: DecisionContext, reported_jobs: float | None) -> int | None:
     """Return the most pods of a queue worker that can be busy, or None if the gates do not show which pods those are.
 
     Args:
-        ctx: The context.
-        reported_jobs: The running jobs according to the broker, if known. A job that makes no calls could be anywhere.
+        ctx: The context of the decision.
+        reported_jobs: The running jobs according to the broker, if known.
     """
-    seen = ctx.value(SignalName.BACKGROUND_RUNS)
-    if not ctx.target.worker_gate or seen is None or seen < (reported_jobs or 0.0):
+    seen_jobs = ctx.value(SignalName.BACKGROUND_RUNS)
+    if not ctx.target.worker_gate or seen_jobs is None:
         return None
-    is_complete = ctx.amount(SignalName.PODS_REPORTING) >= min(ctx.target.ready_replicas, ctx.target.replicas)
-    return ceil(seen) if is_complete else None
+    if seen_jobs < (reported_jobs or 0.0):  # Some job makes no calls, so it could be in any pod.
+        return None
+    all_pods_report = ctx.amount(SignalName.PODS_REPORTING) >= min(ctx.target.ready_replicas, ctx.target.replicas)
+    return ceil(seen_jobs) if all_pods_report else None

@@ -1,10 +1,17 @@
-"""Workers that take their jobs from a queue: the demand that the broker reports, and when a pod may be removed.
+"""How many jobs does a queue worker have, and can those numbers be trusted?
+
+A *queue worker* is a service whose pods take their jobs from a message broker instead of receiving requests. The
+broker's metrics give its *external demand*:
 
     demand = waiting jobs + running jobs
 
-The backlog alone is not enough, because it is empty whenever the workers keep up, even if all of them are busy.
+The waiting jobs alone are not enough, because there are none whenever the pods keep up, even if all of them are busy.
+This module also says when a busy pod may be removed, and builds the conditions that report on both.
 
 Invariant: a service is without pods only while its queue is known to be empty.
+
+Example: no job waits, and 38 jobs are running. The demand is 38, so a target of 10 jobs per pod keeps 4 pods. If the
+query of the waiting jobs fails, the demand is unknown and not 0.
 """
 
 from __future__ import annotations
@@ -21,96 +28,151 @@ from agentscaler.core.model.policy import PodMetrics, Policy, RunningJobs
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 
+# Whether scaling follows the queue alone
+
 
 def is_only_source(policy: Policy, target: Target, observation: Observation, state: ControllerState) -> bool:
-    """Return whether the queue is all there is to scale on, as opposed to pod metrics that have gone missing."""
+    """Return whether the queue is all there is to scale on.
+
+    That differs from pod metrics that have gone missing, which is a failure and stops scale-in.
+    """
     queue = policy.replicas.queue
     if queue is None:
         return False
     if queue.pod_metrics is PodMetrics.IGNORED or target.worker_gate:
         return True
-    if target.replicas == 0 or (queue.idles and is_waking(target.replicas, state, observation.evaluated_at)):
+
+    has_no_scraped_pods = target.replicas == 0 or (
+        queue.idles and is_waking(target.replicas, state, observation.evaluated_at)
+    )
+    if has_no_scraped_pods:
         return observation.at_least(SignalName.IN_FLIGHT) is None
-    expected = queue.pod_metrics is PodMetrics.REQUIRED or state.reporting_image == target.image
-    return not expected and observation.signal(SignalName.IN_FLIGHT).health is Health.EMPTY
+
+    expects_pod_metrics = queue.pod_metrics is PodMetrics.REQUIRED or state.reporting_image == target.image
+    return not expects_pod_metrics and observation.signal(SignalName.IN_FLIGHT).health is Health.EMPTY
 
 
 def is_waking(replicas: int, state: ControllerState, now: float) -> bool:
     """Return whether the service had no pods so recently that its first ones need not be ready and scraped yet."""
     since = now - overdue_after_seconds(state.startup)
-    recent = [change.amount for change in reversed(state.changes) if change.at > since]
-    return replicas > 0 and replicas in accumulate(recent)
+    newest_changes_first = [change.amount for change in reversed(state.changes) if change.at > since]
+    # If the last few changes add up to the current replicas, the service had none before them.
+    return replicas > 0 and replicas in accumulate(newest_changes_first)
 
 
 def reporting_image(ctx: DecisionContext) -> str | None:
-    """Return the image whose pods have exported their runs. From then on, their silence is a failure."""
+    """Return the last image whose pods have exported their runs. If such pods export none later, that is a failure."""
+    exports_runs = ctx.policy.replicas.queue is not None and ctx.value(SignalName.IN_FLIGHT) is not None
     # During a rollout, the metrics may come from the pods of the old image.
-    if ctx.policy.replicas.queue is None or ctx.value(SignalName.IN_FLIGHT) is None or ctx.target.rolling_out:
-        return ctx.state.reporting_image
-    return ctx.target.image
+    if exports_runs and not ctx.target.rolling_out:
+        return ctx.target.image
+    return ctx.state.reporting_image
+
+
+def idles(ctx: DecisionContext) -> bool:
+    """Return whether the regular minimum is zero, so that the service has no pods while its queue is empty."""
+    return ctx.policy.replicas.queue is not None and ctx.policy.replicas.queue.idles
+
+
+# How much of the demand is known
 
 
 def is_known(policy: Policy, observation: Observation) -> bool:
     """Return whether every configured demand query has a trusted value."""
-    return None not in map(observation.value, _signals(policy))
+    return all(observation.value(name) is not None for name in _demand_signals(policy))
 
 
 def has_lower_bound(policy: Policy, observation: Observation) -> bool:
     """Return whether every configured demand query has at least a partial value."""
-    return None not in map(observation.at_least, _signals(policy))
+    return all(observation.at_least(name) is not None for name in _demand_signals(policy))
 
 
 def is_partial(ctx: DecisionContext) -> bool:
-    """Return whether scaling follows the queue, of which only a lower bound is known."""
+    """Return whether scaling follows the queue alone, and only a lower bound of its demand is known."""
     return ctx.knowledge is Knowledge.EXTERNAL and not is_known(ctx.policy, ctx.observation)
 
 
 def is_blind(ctx: DecisionContext) -> bool:
-    """Return whether a new job could go unnoticed. A lower bound is tolerated briefly, as after one failed query."""
-    policy, observation = ctx.policy, ctx.observation
-    if policy.replicas.queue is None or is_known(policy, observation):
+    """Return whether a new job could go unnoticed."""
+    if ctx.policy.replicas.queue is None or is_known(ctx.policy, ctx.observation):
         return False
-    return not has_lower_bound(policy, observation) or ctx.state.known_since is None
+    # A lower bound is tolerated briefly, as after one failed query. `known_since` is cleared once it has lasted.
+    is_brief_gap = has_lower_bound(ctx.policy, ctx.observation) and ctx.state.known_since is not None
+    return not is_brief_gap
 
 
-def _signals(policy: Policy) -> tuple[SignalName, ...]:
-    separate = _source_of_running(policy) is RunningJobs.SEPARATE
-    return (SignalName.EXTERNAL_DEMAND, *((SignalName.EXTERNAL_RUNNING,) if separate else ()))
+def _demand_signals(policy: Policy) -> tuple[SignalName, ...]:
+    """Return the signals that the demand consists of."""
+    if _source_of_running_jobs(policy) is RunningJobs.SEPARATE:
+        return (SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING)
+    return (SignalName.EXTERNAL_DEMAND,)
+
+
+def _source_of_running_jobs(policy: Policy) -> RunningJobs:
+    """Return how the broker reports the running jobs."""
+    return policy.replicas.queue.running if policy.replicas.queue else RunningJobs.UNKNOWN
+
+
+# The demand
 
 
 def demand(ctx: DecisionContext) -> float | None:
     """Return a lower bound of the waiting and running jobs, or None if the waiting ones are unknown."""
-    waiting, source = ctx.observation.at_least(SignalName.EXTERNAL_DEMAND), _source_of_running(ctx.policy)
-    if waiting is None:
+    reported = ctx.observation.at_least(SignalName.EXTERNAL_DEMAND)
+    if reported is None:
         return None
-    seen = background.runs(ctx)
+
+    seen_by_gates = background.runs(ctx)
+    source = _source_of_running_jobs(ctx.policy)
     if source is RunningJobs.INCLUDED:
-        return max(waiting, seen)
+        return max(reported, seen_by_gates)
+
     if source is RunningJobs.SEPARATE:
-        running = ctx.observation.at_least(SignalName.EXTERNAL_RUNNING) or 0.0
-        return waiting + max(min(running, _most_running(ctx)), seen)
-    return waiting + max((ctx.observation.at_least(SignalName.IN_FLIGHT) or 0.0) if ctx.has_only_gauge else 0.0, seen)
+        running = min(ctx.observation.at_least(SignalName.EXTERNAL_RUNNING) or 0.0, _max_counted_running_jobs(ctx))
+    elif ctx.has_only_gauge:  # The broker does not know the running jobs, but the pods do.
+        running = ctx.observation.at_least(SignalName.IN_FLIGHT) or 0.0
+    else:
+        running = 0.0
+    return reported + max(running, seen_by_gates)
 
 
-def _most_running(ctx: DecisionContext) -> float:
-    """Return how many of the reported running jobs count. Reserved ones keep pods, but new pods could not take them."""
+def _max_counted_running_jobs(ctx: DecisionContext) -> float:
+    """Return how many of the broker's running jobs count as demand.
+
+    Some brokers include the jobs that a pod has only reserved, such as tasks with a countdown. New pods could not take
+    those, so they count only as far as they keep the current pods.
+    """
     replicas = ctx.policy.replicas
     if replicas.queue is None or not replicas.queue.counts_reserved:
         return inf
-    # Pods that are starting hold no jobs. Counting them would add the same waiting jobs on top in every decision.
-    return (replicas.external_target or 1.0) * max(min(ctx.target.ready_replicas, ctx.target.replicas), 1)
+    # Starting pods hold no jobs. If they counted, every decision would add the same waiting jobs on top again.
+    pods_with_jobs = max(min(ctx.target.ready_replicas, ctx.target.replicas), 1)
+    return (replicas.external_target or 1.0) * pods_with_jobs
+
+
+def explain_demand(ctx: DecisionContext) -> str:
+    """Name the demand for a decision summary, with both of its parts if they are known."""
+    waiting = ctx.value(SignalName.EXTERNAL_DEMAND)
+    running = ctx.value(SignalName.EXTERNAL_RUNNING)
+    seen_by_gates = background.runs(ctx)
+    if seen_by_gates and _source_of_running_jobs(ctx.policy) is not RunningJobs.INCLUDED:
+        running = max(running or 0.0, seen_by_gates)
+    if waiting is None or running is None:
+        return "external demand"
+    return f"external demand ({waiting:.0f} waiting, {running:.0f} running)"
+
+
+# Which pods may be removed
 
 
 def running_jobs(ctx: DecisionContext) -> float | None:
     """Return an upper bound of the running jobs according to the broker, or None if it is unknown."""
-    source = _source_of_running(ctx.policy)
-    if source is RunningJobs.UNKNOWN:
-        return None
-    return ctx.value(SignalName.EXTERNAL_RUNNING if source is RunningJobs.SEPARATE else SignalName.EXTERNAL_DEMAND)
-
-
-def _source_of_running(policy: Policy) -> RunningJobs:
-    return policy.replicas.queue.running if policy.replicas.queue else RunningJobs.UNKNOWN
+    source = _source_of_running_jobs(ctx.policy)
+    if source is RunningJobs.SEPARATE:
+        return ctx.value(SignalName.EXTERNAL_RUNNING)
+    if source is RunningJobs.INCLUDED:
+        return ctx.value(SignalName.EXTERNAL_DEMAND)  # Any of these jobs may be running.
+    return None
 
 
 def finishes_jobs(ctx: DecisionContext) -> bool:
@@ -124,64 +186,72 @@ def busy_workers(ctx: DecisionContext) -> int | None:
     return None if finishes_jobs(ctx) else background.busy_workers(ctx, running_jobs(ctx))
 
 
-def idles(ctx: DecisionContext) -> bool:
-    """Return whether the regular minimum is zero, so that the service has no pods while its queue is empty."""
-    return ctx.policy.replicas.queue is not None and ctx.policy.replicas.queue.idles
-
-
-def explain_demand(ctx: DecisionContext) -> str:
-    """Name the demand for a decision summary, with both of its parts if the broker reports them."""
-    waiting, running = ctx.value(SignalName.EXTERNAL_DEMAND), ctx.value(SignalName.EXTERNAL_RUNNING)
-    if _source_of_running(ctx.policy) is not RunningJobs.INCLUDED and background.runs(ctx):
-        running = max(running or 0.0, background.runs(ctx))
-    if waiting is None or running is None:
-        return "external demand"
-    return f"external demand ({waiting:.0f} waiting, {running:.0f} running)"
+# Conditions
 
 
 def metrics_available(ctx: DecisionContext) -> Condition | None:
     """Return the MetricsAvailable condition if the queue is unknown or the only source of demand, else None."""
-    kind = ConditionType.METRICS_AVAILABLE
     if is_blind(ctx):
-        # The problems of the pods' own metrics say nothing about the queue.
-        details = {ctx.observation.signal(name).detail for name in _signals(ctx.policy)}
-        problems = [each for each in ctx.observation.problems if each[1] in details]
-        if has_lower_bound(ctx.policy, ctx.observation):
-            why = "Prometheus has returned incomplete data for externalDemand for a while, so capacity is not reduced."
-            problems.append((Reason.SIGNALS_PARTIAL, why))
-        problems += [each for each in ctx.observation.problems if each[0] != Reason.WRONG_FRAMEWORK]
-        reason, why = next(
-            iter(problems), (Reason.SIGNALS_EMPTY, "A query of externalDemand returned no usable value.")
-        )
-        return Condition(kind, False, Reason(reason), why)
-    if ctx.knowledge is not Knowledge.EXTERNAL:
-        return None
-    why = "The queue's metrics are available. No pod exports its own load, so scaling follows the queue."
-    return Condition(kind, True, Reason.SIGNALS_FRESH, why)
+        reason, message = _why_blind(ctx)
+        return Condition(ConditionType.METRICS_AVAILABLE, False, Reason(reason), message)
+    if ctx.knowledge is Knowledge.EXTERNAL:
+        message = "The queue's metrics are available. No pod exports its own load, so scaling follows the queue."
+        return Condition(ConditionType.METRICS_AVAILABLE, True, Reason.SIGNALS_FRESH, message)
+    return None
+
+
+def _why_blind(ctx: DecisionContext) -> tuple[str, str]:
+    """Return the reason and the message that best explain why the demand is unknown."""
+    problems = ctx.observation.problems
+
+    # A problem of the demand queries comes first, because those of the pods' own metrics say nothing about the queue.
+    demand_details = {ctx.observation.signal(name).detail for name in _demand_signals(ctx.policy)}
+    for reason, message in problems:
+        if message in demand_details:
+            return reason, message
+
+    if has_lower_bound(ctx.policy, ctx.observation):
+        message = "Prometheus has returned incomplete data for externalDemand for a while, so capacity is not reduced."
+        return Reason.SIGNALS_PARTIAL, message
+
+    # Any other problem may affect all queries, except for a wrong framework, which concerns only the pods.
+    for reason, message in problems:
+        if reason != Reason.WRONG_FRAMEWORK:
+            return reason, message
+    return Reason.SIGNALS_EMPTY, "A query of externalDemand returned no usable value."
 
 
 def grace_period(ctx: DecisionContext) -> Condition | None:
     """Return the GracePeriodTooShort condition, or None if there is nothing to say about the jobs."""
-    kind, jobs, grace = ConditionType.GRACE_PERIOD_TOO_SHORT, ctx.policy.jobs, ctx.target.grace_seconds
-    measured = ctx.amount(SignalName.SERVICE_TIME) if ctx.policy.replicas.queue or jobs.finish_on_sigterm else 0.0
-    if max(jobs.max_seconds or 0, measured) > grace:
-        jobs_take = (
-            f"Jobs take up to {jobs.max_seconds} s (spec.jobs.maxDurationSeconds)"
-            if (jobs.max_seconds or 0) > grace
-            else "The average job takes longer than the grace period"
+    kind = ConditionType.GRACE_PERIOD_TOO_SHORT
+    jobs = ctx.policy.jobs
+    grace_seconds = ctx.target.grace_seconds
+
+    if evidence := _evidence_of_long_jobs(ctx):
+        message = (
+            f"{evidence}, and Kubernetes kills a terminating pod after {grace_seconds:.0f} s. Scale-in avoids busy "
+            "pods, but rollouts and evictions interrupt jobs. Raise terminationGracePeriodSeconds in the pod template."
         )
-        why = (
-            f"{jobs_take}, and Kubernetes kills a terminating pod after {grace:.0f} s. Scale-in avoids busy pods, but "
-            "rollouts and evictions interrupt jobs. Raise terminationGracePeriodSeconds in the pod template."
-        )
-        return Condition(kind, True, Reason.JOBS_OUTLAST_GRACE_PERIOD, why)
+        return Condition(kind, True, Reason.JOBS_OUTLAST_GRACE_PERIOD, message)
     if jobs.max_seconds is not None:
-        why = "The longest job ends within the termination grace period."
-        return Condition(kind, False, Reason.JOBS_FIT_GRACE_PERIOD, why)
+        message = "The longest job ends within the termination grace period."
+        return Condition(kind, False, Reason.JOBS_FIT_GRACE_PERIOD, message)
     if jobs.finish_on_sigterm:
-        why = (
-            f"Scale-in removes busy pods, and Kubernetes kills them after {grace:.0f} s. Set "
+        message = (
+            f"Scale-in removes busy pods, and Kubernetes kills them after {grace_seconds:.0f} s. Set "
             "spec.jobs.maxDurationSeconds, so that the operator can check that this is long enough."
         )
-        return Condition(kind, None, Reason.JOB_DURATION_UNKNOWN, why)
+        return Condition(kind, None, Reason.JOB_DURATION_UNKNOWN, message)
     return None
+
+
+def _evidence_of_long_jobs(ctx: DecisionContext) -> str:
+    """Return the start of a sentence that says why jobs outlast the grace period, or an empty string if they do not."""
+    jobs = ctx.policy.jobs
+    grace_seconds = ctx.target.grace_seconds
+    if (jobs.max_seconds or 0) > grace_seconds:
+        return f"Jobs take up to {jobs.max_seconds} s (spec.jobs.maxDurationSeconds)"
+    runs_are_jobs = ctx.policy.replicas.queue is not None or jobs.finish_on_sigterm
+    if runs_are_jobs and ctx.amount(SignalName.SERVICE_TIME) > grace_seconds:
+        return "The average job takes longer than the grace period"
+    return ""

@@ -1,4 +1,14 @@
-"""Finds the pods whose eviction would interrupt a run."""
+"""Which pods would lose a run if they were evicted now?
+
+An evicted pod has its termination grace period to finish its runs. The operator protects the pods whose runs would
+probably take longer from node autoscalers.
+
+Invariant: a pod with a run that is already older than the grace period is always at risk, however short the completed
+runs were. Such a run is likely to last that long again.
+
+Example: 5 % of the runs in flight would outlast the grace period. A pod with 4 runs is expected to lose 0.2 runs, so it
+is at risk. A pod with 1 run is expected to lose 0.05, so it is not, until that run is older than the grace period.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +19,8 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.target import PodLoad
 
 MIN_CUT_RUNS = 0.1
-"""A pod is protected from node autoscalers if its eviction is expected to interrupt at least this many runs."""
+"""A pod is at risk if its eviction is expected to interrupt at least this many runs. A lower number would save more
+runs, but keep node autoscalers from removing more nodes."""
 
 
 def pods_at_risk(
@@ -17,12 +28,19 @@ def pods_at_risk(
 ) -> frozenset[str]:
     """Return the names of the pods whose runs are likely to outlast the grace period.
 
-    A run that has already lasted that long is likely to do so again, however short the finished runs were. Their
-    durations matter only for younger runs, which would otherwise be unprotected at first.
+    Args:
+        ctx: The context of the decision.
+        pods: The runs in each pod.
+        oldest_run_seconds: The age of the oldest run in each pod, by the pod's name, as far as it is known.
     """
+    # The duration of background work is not measured, so all of it counts as long.
     share = 1.0 if has_background_work(ctx, pods) else outlasting_share(ctx)
-    return frozenset(
-        pod.name
-        for pod in pods
-        if share * pod.runs >= MIN_CUT_RUNS or oldest_run_seconds.get(pod.name, 0.0) > ctx.target.grace_seconds
-    )
+
+    names = set()
+    for pod in pods:
+        has_old_run = oldest_run_seconds.get(pod.name, 0.0) > ctx.target.grace_seconds
+        # The expectation protects long runs while they are still young.
+        expected_cut_runs = share * pod.runs
+        if has_old_run or expected_cut_runs >= MIN_CUT_RUNS:
+            names.add(pod.name)
+    return frozenset(names)

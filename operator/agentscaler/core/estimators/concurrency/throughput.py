@@ -1,0 +1,85 @@
+"""How many runs arrive, end and succeed per second, and is a difference between two such rates real?
+
+`backlog` and `bottleneck` base their decisions on these measurements. The *goodput* is the number of successful runs
+per second. By Little's law, the *usual load* is the arrivals per second times the usual duration of a run.
+
+Invariant: two rates count as different only if they differ by more than the random variation of the runs in one rate
+window.
+
+Example: the goodput was 2 runs per second, which is 120 runs in a window of 60 s. Two standard deviations of that count
+are 22 runs, or 0.37 per second. A goodput is clearly less than before if it is below (2 - 0.37) / 1.25 = 1.3.
+"""
+
+from __future__ import annotations
+
+from math import sqrt
+from statistics import fmean
+
+from agentscaler.core.estimators.concurrency.capacity import ceiling, worker_cap
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
+from agentscaler.core.model.state import Backlog, Work
+
+FAILING_SHARE = 0.05
+"""Runs are taken to time out if this share of them fails in addition to the usual errors. The metrics do not say why a
+run failed, so a lower share would mistake more ordinary errors for timeouts."""
+THROUGHPUT_CHANGE = 1.25
+"""The goodput has changed if it differs by this factor. Smaller changes also come from a varying mix of work."""
+
+
+def arrival_rate(ctx: DecisionContext, work: Work) -> float:
+    """Return the runs that arrive per second: those that end, plus the growth of the load over the recent scrapes."""
+    oldest = ctx.state.work[0]
+    load_growth = max(work.load - oldest.load, 0.0) / max(work.at - oldest.at, 1.0)
+    return ctx.amount(SignalName.REQUEST_RATE_60) + load_growth
+
+
+def current_goodput(ctx: DecisionContext, backlog: Backlog) -> float:
+    """Return the successful runs per second."""
+    # The error ratio covers a longer window than the last minute. If it matters, the rate has to cover the same runs.
+    matching_rate = ctx.value(SignalName.REQUEST_RATE_120) if runs_time_out(ctx, backlog) else None
+    completion_rate = matching_rate or ctx.amount(SignalName.REQUEST_RATE_60)
+    return completion_rate * max(1.0 - ctx.amount(SignalName.ERROR_RATIO), 0.0)
+
+
+def mean_running(ctx: DecisionContext) -> float:
+    """Return the mean number of runs in flight over the recent scrapes, which cover about a minute."""
+    return fmean(scrape.running for scrape in ctx.state.work)
+
+
+def usual_run_seconds(ctx: DecisionContext) -> float:
+    """Return the mean run time, without the slow runs of a bottleneck that has just ended."""
+    mean_seconds = ctx.amount(SignalName.SERVICE_TIME)
+    before_bottleneck = ctx.state.ended.usual_seconds
+    return mean_seconds if before_bottleneck is None else min(mean_seconds, before_bottleneck.value)
+
+
+def runs_time_out(ctx: DecisionContext, backlog: Backlog) -> bool:
+    """Return whether clearly more runs fail than before the backlog."""
+    return ctx.amount(SignalName.ERROR_RATIO) >= backlog.usual_errors + FAILING_SHARE
+
+
+def client_patience_seconds(ctx: DecisionContext, work: Work, backlog: Backlog) -> float:
+    """Return how long clients wait before they disconnect, by Little's law. It is 0 unless runs time out."""
+    arrivals = arrival_rate(ctx, work)
+    return work.load / arrivals if arrivals and runs_time_out(ctx, backlog) else 0.0
+
+
+def is_below(ctx: DecisionContext, rate: float, reference: float) -> bool:
+    """Return whether a rate of runs is below a reference by more than chance explains."""
+    standard_deviation = sqrt(max(reference, 0.0) / ctx.observation.rate_seconds)
+    return rate + NOISE_SIGMAS * standard_deviation < reference
+
+
+def is_clearly_less(ctx: DecisionContext, goodput: float, reference: float) -> bool:
+    """Return whether a goodput is below a reference by the factor `THROUGHPUT_CHANGE`, in addition to chance."""
+    return is_below(ctx, THROUGHPUT_CHANGE * goodput, reference)
+
+
+def own_ceiling(ctx: DecisionContext) -> int | None:
+    """Return the concurrency ceiling if it certainly lies in the pod itself, else None.
+
+    A ceiling that only the open calls show does not count, because runs that wait for a shared database have no open
+    call either. It is the only kind that sets no worker cap.
+    """
+    return worker_cap(ctx) and ceiling(ctx)

@@ -1,0 +1,116 @@
+"""How has the largest pod reached its current memory?
+
+The lowest memory during one metrics window is that window's *floor*. It leaves out garbage and large runs, which come
+and go. A floor becomes a *step* if it is a fixed share of the memory limit above the last step, and steps are removed
+when memory falls back below them. The remaining steps are the *climb*, which `leak_detection` judges.
+
+Steps are spaced by memory and not by time, so a few dozen of them describe a climb of minutes or of weeks. They need
+only signals that every pass reads anyway.
+
+Invariant: the steps rise, and no later floor has been more than half a step below any of them.
+
+Example: the limit is 1,000 MiB, so a step is 25 MiB. Floors of 400, 410, 430 and 460 MiB give the steps 400, 430 and
+460. A following floor of 420 MiB removes the step at 460, and the step at 430 records that fall of 40 MiB.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from agentscaler.core.estimators.memory.fit import min_cache_bytes
+from agentscaler.core.estimators.memory.footprint import cache_bytes
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.leak import NO_CLIMB, Climb, Floor, PodClimb
+from agentscaler.core.model.observation import Health, SignalName
+
+STEP_SHARE = 0.025
+"""The height of a step, as a share of the memory limit. A climb then has at most about 40 steps, and a climb over a
+quarter of the limit has ten from which to judge its shape."""
+SUSPECT_SHARE = 0.6
+"""A pod counts as large from this share of its usable memory. Growth below it is never reported as a leak, because a
+cache of fixed size looks the same until it is full."""
+
+
+def usable_bytes(ctx: DecisionContext) -> float:
+    """Return the *usable memory*: what a leak can fill before the pod is OOMKilled, once the cache has shrunk."""
+    return (ctx.target.memory_limit_bytes or 0) - min_cache_bytes(ctx)
+
+
+def watch_climb(ctx: DecisionContext) -> Climb:
+    """Add the current memory to the window in progress, and a complete window to the steps."""
+    held_bytes = _largest_pod_bytes(ctx)
+    runs = ctx.value(SignalName.IN_FLIGHT_MAX)
+    if runs is None:
+        runs = ctx.value(SignalName.IN_FLIGHT)
+    if not ctx.target.memory_limit_bytes or held_bytes is None or runs is None:
+        return ctx.state.climb
+
+    steps, window = _with_sample(ctx, ctx.state.climb, held_bytes, runs)
+    # The signals show only the largest pod. A large pod that does not grow would hide the leak of another one, so each
+    # pod is then watched. That costs a query, and is only worth it if a leaking pod can be replaced.
+    is_large = bool(steps) and steps[-1].held_bytes >= SUSPECT_SHARE * usable_bytes(ctx)
+    should_watch_each_pod = is_large and ctx.policy.replaces_leaking_pods and ctx.target.replicas > 1
+    return Climb(steps, window, _watch_each_pod(ctx, runs) if should_watch_each_pod else None)
+
+
+def _largest_pod_bytes(ctx: DecisionContext) -> float | None:
+    """Return the memory of the largest pod without its cache, or None if that is unknown."""
+    largest_bytes = ctx.value(SignalName.MEMORY_MAX_BYTES)
+    cache = cache_bytes(ctx)
+    if cache is None and ctx.observation.signal(SignalName.CACHE_BYTES).health is Health.EMPTY:
+        cache = 0.0  # The query has not failed. The agent just reports no cache.
+    if not largest_bytes or cache is None:
+        return None
+    return max(largest_bytes - cache, 0.0)
+
+
+def _watch_each_pod(ctx: DecisionContext, runs: float) -> tuple[PodClimb, ...]:
+    """Return the climb of each pod whose memory is known."""
+    old_climbs = {climb.name: climb for climb in ctx.state.climb.pods or ()}
+    cache = cache_bytes(ctx) or 0.0
+
+    climbs = []
+    for pod in ctx.target.pod_memory or ():
+        if pod.held_bytes is not None:
+            held_bytes = max(pod.held_bytes - cache, 0.0)
+            steps, window = _with_sample(ctx, old_climbs.get(pod.name, NO_CLIMB), held_bytes, runs)
+            climbs.append(PodClimb(pod.name, steps, window))
+    return tuple(climbs or old_climbs.values())  # A failed query erases nothing.
+
+
+def _with_sample(
+    ctx: DecisionContext, climb: Climb | PodClimb, held_bytes: float, runs: float
+) -> tuple[tuple[Floor, ...], Floor]:
+    """Return the steps and the window in progress after one more sample."""
+    window = climb.window
+    if window is not None and ctx.now - window.at < ctx.policy.window_seconds:
+        samples = window.samples + ctx.passes
+        return climb.steps, Floor(
+            at=window.at,
+            held_bytes=min(window.held_bytes, held_bytes),
+            runs=window.runs + ctx.passes * (runs - window.runs) / samples,
+            peak_bytes=max(window.peak_bytes, held_bytes),
+            samples=samples,
+        )
+
+    steps = climb.steps if window is None else _steps_after(climb.steps, window, ctx.target.memory_limit_bytes or 0)
+    return steps, Floor(at=ctx.now, held_bytes=held_bytes, runs=runs, peak_bytes=held_bytes)
+
+
+def _steps_after(old_steps: tuple[Floor, ...], floor: Floor, limit_bytes: int) -> tuple[Floor, ...]:
+    """Remove the steps that a complete window has fallen below, and add its floor if it is a step higher."""
+    step_bytes = STEP_SHARE * limit_bytes
+    steps = tuple(step for step in old_steps if step.held_bytes <= floor.held_bytes + step_bytes / 2)
+
+    removed = old_steps[len(steps) :]
+    if steps and removed:
+        # The highest remaining step remembers the largest fall above it, so that a sawtooth stays recognizable.
+        this_fall = removed[-1].held_bytes - floor.held_bytes
+        largest_fall = max(this_fall, *(step.fall_bytes for step in (steps[-1], *removed)))
+        steps = (*steps[:-1], replace(steps[-1], fall_bytes=largest_fall))
+
+    is_next_step = not steps or floor.held_bytes >= steps[-1].held_bytes + step_bytes
+    # A floor above the limit cannot be a pod of this size. Leaving it out also bounds the number of steps.
+    if is_next_step and floor.held_bytes <= limit_bytes:
+        steps = (*steps, floor)
+    return steps

@@ -1,0 +1,112 @@
+"""Have runs suddenly become larger than the memory line predicts?
+
+The line averages over about an hour. If runs grow at once, for example because prompts got longer, pods would be
+OOMKilled before it has caught up. This module compares the current memory with the line, and gives a larger size per
+run for as long as the two disagree. `footprint.grown_run_bytes` returns the result.
+
+Invariant: one large run is no growth. It fills only one pod, so the other pods have to be above the line too.
+
+Example: the line is 490 MiB plus 40 MiB per run, so a pod with 8 runs should use 810 MiB. All pods use 1,050 MiB, which
+is more than 1.25 times that. A run is now taken to need (1,050 - 490) / 8 = 70 MiB.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.estimators.memory.footprint import (
+    GROWN_FACTOR,
+    Line,
+    cache_bytes,
+    fitted_line,
+    garbage_bytes,
+    grown_run_bytes,
+)
+from agentscaler.core.estimators.memory.response import unresponsive_run_bytes
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.state import Sample
+
+GROWN_HALF_LIFE_SECONDS = 20.0
+"""The half-life of the larger size once the scrapes no longer show it. It does not end at once, because a scrape with
+few runs cannot disprove it. It ends soon, because it costs workers."""
+
+
+def watch_growth(ctx: DecisionContext) -> Sample | None:
+    """Return since when runs have been larger than the line predicts, and their size in bytes; None if they are not.
+
+    The size is 0 while the growth is only suspected. Memory and runs may come from different scrapes, so a growth has
+    to be seen again one interval later, unless a pod is already above its objective.
+    """
+    line = fitted_line(ctx.state.footprint)
+    if line is None:
+        return None
+
+    is_urgent = ctx.bytes_above_objective > 0
+    measured_bytes = current_run_bytes(ctx, line)
+    if not is_urgent:
+        measured_bytes *= _correction_for_lull(ctx)
+    faded_bytes = grown_run_bytes(ctx) * 0.5 ** (ctx.elapsed / GROWN_HALF_LIFE_SECONDS)
+    run_bytes = max(measured_bytes, faded_bytes)
+
+    previous = ctx.state.grown
+    since = previous.at if previous else ctx.now
+    if run_bytes <= line.run:
+        # With less than one run per pod, a scrape cannot disprove the growth, so the suspicion stays for a minute.
+        has_few_runs = ctx.amount(SignalName.IN_FLIGHT) < ctx.serving_pods
+        is_undecided = previous is not None and has_few_runs and ctx.now - since < RATE_SECONDS
+        return Sample(since, 0.0) if is_undecided else None
+
+    is_seen_again = ctx.scraped_at > since and round(ctx.now - since) >= ctx.policy.interval_seconds
+    was_confirmed = bool(faded_bytes)
+    return Sample(since, run_bytes if is_urgent or is_seen_again or was_confirmed else 0.0)
+
+
+def _correction_for_lull(ctx: DecisionContext) -> float:
+    """Return the factor that spreads the memory over the usual number of runs, if fewer are in flight now.
+
+    The memory sample may be from before a lull. Divided by the few runs that are left, it would look like larger runs.
+    """
+    running = ctx.amount(SignalName.IN_FLIGHT)
+    work = ctx.work
+    if not running or work is None or work.queued:
+        return 1.0
+    usual_runs = min(work.lasting, ctx.serving_pods * ctx.applied_workers)
+    return running / max(running, usual_runs)
+
+
+def current_run_bytes(ctx: DecisionContext, line: Line) -> float:
+    """Return the bytes per run that this scrape shows if runs have grown, and otherwise the slope of the line."""
+    pods = ctx.amount(SignalName.PODS_REPORTING)
+    running = ctx.amount(SignalName.IN_FLIGHT)
+    cache = cache_bytes(ctx)
+    if cache is None or not 1 <= pods <= running:
+        return line.run
+    if not _all_pods_exceed_line(ctx, line, cache):
+        return line.run
+
+    run_bytes = (ctx.amount(SignalName.MEMORY_MEAN_BYTES) - line.base - cache) / (running / pods)
+    added_run_bytes = run_bytes - line.run
+    is_more_than_garbage = added_run_bytes * running / pods > garbage_bytes(ctx, line)
+    follows_runs = unresponsive_run_bytes(ctx, added_run_bytes) is None
+    return run_bytes if is_more_than_garbage and follows_runs else line.run
+
+
+def _all_pods_exceed_line(ctx: DecisionContext, line: Line, cache: float) -> bool:
+    """Return whether the pods together are well above the line, both with and without the largest one.
+
+    One large run raises the mean of a few pods, so the mean alone is not enough.
+    """
+
+    def exceeds_line(pod_count: float, runs: float, used_bytes: float) -> bool:
+        return used_bytes > GROWN_FACTOR * ((line.base + cache) * pod_count + line.run * runs)
+
+    pods = ctx.amount(SignalName.PODS_REPORTING)
+    running = ctx.amount(SignalName.IN_FLIGHT)
+    mean_bytes = ctx.amount(SignalName.MEMORY_MEAN_BYTES)
+    if not exceeds_line(pods, running, mean_bytes * pods):
+        return False
+
+    other_pods = pods - 1
+    other_runs = running - (ctx.value(SignalName.IN_FLIGHT_MAX) or running / pods)
+    other_bytes = mean_bytes * pods - (ctx.value(SignalName.MEMORY_MAX_BYTES) or mean_bytes)
+    others_can_show_growth = other_runs >= other_pods > 0  # They need one run each on average.
+    return not others_can_show_growth or exceeds_line(other_pods, other_runs, other_bytes)

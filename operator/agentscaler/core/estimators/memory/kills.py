@@ -1,0 +1,95 @@
+"""How far do OOM kills cap the workers?
+
+An OOM kill aborts all runs of a pod. Rare kills cost less than fewer workers would, so the service has a *kill budget*:
+a number of runs that kills may abort. Completed runs add to it. A kill that the budget does not cover lowers the
+*worker cap*, an upper bound on the workers that applies whatever the memory line says.
+
+Invariant: the cap is never below one worker, and it is never permanent. Completed runs raise it slowly, a new version
+raises it quickly, and it is lifted after 6 hours without another reduction.
+
+Example: a pod with 20 workers and 20 runs is OOMKilled. If the service has completed 10,000 runs since the last kill,
+its budget of 0.2 % covers those 20 runs, and nothing changes. Otherwise the cap becomes 0.85 * 20 = 17 workers.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.estimators.memory.footprint import TAIL_HALF_LIFE_SECONDS
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import PodLimit
+
+NO_CAP = PodLimit.most_workers
+"""The value of the worker cap while no kill has lowered it."""
+KILL_FACTOR = 0.85
+"""The factor by which each OOMKilled pod lowers the worker cap. A smaller factor would end the kills in fewer steps,
+but take more workers than necessary."""
+MAX_KILLS = 3
+"""The most kills that lower the cap in one pass, because one burst can kill many pods. The kill budget can also save
+up for only this many, so that a long calm period does not excuse a series of kills."""
+KILL_BUDGET = 0.002
+"""The share of all runs that OOM kills may abort before workers are reduced: a fifth of the error budget of a 99 %
+SLO."""
+KILL_SETTLE_SECONDS = 20.0
+"""After workers are reduced, further kills in this period count as the same burst, and do not reduce them again."""
+RECENT_KILL_SECONDS = 300.0
+"""Older kills are ignored, because a pod reports its last kill indefinitely. This time also replaces
+`KILL_SETTLE_SECONDS` if fewer workers reach the pods only through a restart."""
+RETEST_SECONDS = 300.0
+"""Once all pods have another version or size, the worker cap doubles in this time, until a kill lowers it again. It is
+not lifted at once, because the new version may need as much memory as the old one."""
+
+
+def learn_kills(ctx: DecisionContext) -> PodLimit:
+    """Charge new OOM kills to the kill budget, and lower the worker cap if the budget does not cover them."""
+    old = ctx.state.pod_limit
+    earned_runs = KILL_BUDGET * ctx.amount(SignalName.REQUEST_RATE_60) * ctx.elapsed
+    runs_per_kill = ctx.value(SignalName.IN_FLIGHT_MAX) or 1
+    killed_version = old.version or ctx.target.version
+    cap = _recovered_cap(ctx, earned_runs, runs_per_kill, killed_version)
+
+    kill_times = _new_kill_times(ctx)
+    saved_runs = min(old.may_lose + earned_runs, MAX_KILLS * runs_per_kill)
+    budget_runs = saved_runs - runs_per_kill * len(kill_times)
+    last_kill_at = max(kill_times, default=old.killed_at)
+
+    exceeds_budget = bool(kill_times) and budget_runs < 0
+    settle_seconds = RECENT_KILL_SECONDS if ctx.target.restart_delivery else KILL_SETTLE_SECONDS
+    is_new_burst = last_kill_at > old.cut_at + settle_seconds
+    if exceeds_budget and is_new_burst and ctx.applied_workers:
+        factor = KILL_FACTOR ** min(len(kill_times), MAX_KILLS)
+        return PodLimit(
+            most_workers=max(factor * min(cap, ctx.applied_workers), 1.0),
+            may_lose=0.0,
+            killed_at=last_kill_at,
+            cut_at=last_kill_at,
+            version=ctx.target.version,
+        )
+    return PodLimit(
+        most_workers=cap,
+        may_lose=budget_runs,
+        killed_at=last_kill_at,
+        cut_at=old.cut_at,
+        version=killed_version if old.cut_at else "",
+    )
+
+
+def _recovered_cap(ctx: DecisionContext, earned_runs: float, runs_per_kill: float, killed_version: str) -> float:
+    """Return the worker cap after it has recovered for one pass."""
+    old = ctx.state.pod_limit
+    if ctx.observation.evaluated_at - old.cut_at > TAIL_HALF_LIFE_SECONDS:
+        return NO_CAP
+
+    # The runs that earn the budget for one kill also give back about what one kill takes from the cap.
+    recovery = (1.0 - KILL_FACTOR) * earned_runs / max(runs_per_kill, 1.0)
+    cap = min(old.most_workers * (1.0 + recovery), NO_CAP)
+
+    all_pods_have_new_version = killed_version != ctx.target.version and not ctx.target.rolling_out
+    if all_pods_have_new_version:
+        cap = min(cap * 2 ** (ctx.elapsed / RETEST_SECONDS), NO_CAP)
+    return cap
+
+
+def _new_kill_times(ctx: DecisionContext) -> list[float]:
+    """Return the times of the recent OOM kills that have not been counted yet."""
+    counted_until = max(ctx.state.pod_limit.killed_at, ctx.observation.evaluated_at - RECENT_KILL_SECONDS)
+    return [pod.killed_at for pod in ctx.target.pods if pod.killed_at is not None and pod.killed_at > counted_until]

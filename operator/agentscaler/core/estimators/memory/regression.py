@@ -1,0 +1,153 @@
+"""What does one scrape teach the memory model of `footprint`?
+
+Each scrape gives one sample: the mean runs per pod, and the mean memory per pod without the cache. The sample is added
+to the sums of the memory line, which forget over about an hour. The largest pod also updates the tail, which is the
+most that a pod has recently been above the line.
+
+Invariant: a scrape with an unknown value teaches nothing. In particular, a cache of unknown size is never charged to
+the runs.
+
+Example: the line is 490 MiB plus 40 MiB per run. Four pods have 20 runs and use 690 MiB on average, so the sample of
+5 runs and 690 MiB lies on the line. The busiest pod has 6 runs, which explain 730 MiB, but the largest pod uses
+830 MiB. The tail becomes 100 MiB, unless it was larger already.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from agentscaler.core.estimators.memory.footprint import (
+    GROWN_FACTOR,
+    TAIL_HALF_LIFE_SECONDS,
+    Line,
+    cache_bytes,
+    fitted_line,
+    garbage_bytes,
+)
+from agentscaler.core.estimators.memory.growth import current_run_bytes
+from agentscaler.core.estimators.memory.response import unresponsive_run_bytes, update_response
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import LASTING_SECONDS, Footprint, Moments
+from agentscaler.core.model.values import replace
+
+DRIFT_SAMPLES = 16.0
+"""The weight, in samples, with which one scrape rotates the line. The size of a run thus changes sooner than the base.
+Without that, runs that grow slowly would flatten the line, and the next burst would cause OOM kills."""
+
+
+class _Scrape(NamedTuple):
+    """The runs and the memory of the pods. The memory is without the cache."""
+
+    mean_runs: float
+    mean_bytes: float
+    busiest_runs: float
+    largest_bytes: float
+
+
+def learn_footprint(ctx: DecisionContext) -> Footprint:
+    """Return the memory model with the current scrape added."""
+    footprint = ctx.state.footprint
+    scrape = _read_scrape(ctx)
+    if scrape is None:
+        return footprint
+    if ctx.has_worker_limit:
+        footprint = _rotated_toward(ctx, scrape)
+    for _ in range(ctx.passes):
+        footprint = _after_one_pass(ctx, footprint, scrape)
+    return replace(footprint, response=update_response(ctx, scrape.busiest_runs, scrape.largest_bytes))
+
+
+def _after_one_pass(ctx: DecisionContext, footprint: Footprint, scrape: _Scrape) -> Footprint:
+    """Add the scrape to the line and to the tail, for one of the passes that it stands for."""
+    seconds = ctx.elapsed / ctx.passes
+    old_weight = 0.5 ** (seconds / LASTING_SECONDS)
+    moments = _with_sample(footprint.moments, old_weight, scrape.mean_runs, scrape.mean_bytes)
+    line = fitted_line(replace(footprint, moments=moments))
+
+    faded_tail_bytes = footprint.excess_bytes * 0.5 ** (seconds / TAIL_HALF_LIFE_SECONDS)
+    return replace(
+        footprint,
+        moments=moments,
+        run_bytes=line.run if line else 0.0,
+        excess_bytes=max(faded_tail_bytes, _bytes_above_line(ctx, scrape, line) if line else 0.0),
+    )
+
+
+def _read_scrape(ctx: DecisionContext) -> _Scrape | None:
+    """Return the current runs and memory, or None if a part of them is unknown."""
+    mean_bytes = ctx.value(SignalName.MEMORY_MEAN_BYTES)
+    largest_bytes = ctx.value(SignalName.MEMORY_MAX_BYTES)
+    running = ctx.value(SignalName.IN_FLIGHT)
+    cache = cache_bytes(ctx)
+    if mean_bytes is None or largest_bytes is None or running is None or cache is None:
+        return None
+
+    pods = ctx.amount(SignalName.PODS_REPORTING)
+    busiest_runs = ctx.value(SignalName.IN_FLIGHT_MAX)
+    if busiest_runs is None and not ctx.has_worker_limit:
+        # Such pods may export no gauge of their runs. Only the mean is known then.
+        pods = pods or ctx.serving_pods
+        busiest_runs = running / pods
+    if busiest_runs is None or pods < 1:
+        return None
+    return _Scrape(running / pods, max(mean_bytes - cache, 0.0), busiest_runs, largest_bytes - cache)
+
+
+def _with_sample(moments: Moments, old_weight: float, runs: float, held_bytes: float) -> Moments:
+    """Fade the sums of the regression, and add one sample."""
+    return Moments(
+        n=moments.n * old_weight + 1,
+        x=moments.x * old_weight + runs,
+        y=moments.y * old_weight + held_bytes,
+        xx=moments.xx * old_weight + runs * runs,
+        xy=moments.xy * old_weight + runs * held_bytes,
+        yy=moments.yy * old_weight + held_bytes * held_bytes,
+    )
+
+
+def _bytes_above_line(ctx: DecisionContext, scrape: _Scrape, line: Line) -> float:
+    """Return the memory of the largest pod that even the runs of the busiest pod do not explain."""
+    return scrape.largest_bytes - line.base - current_run_bytes(ctx, line) * scrape.busiest_runs
+
+
+def _rotated_toward(ctx: DecisionContext, scrape: _Scrape) -> Footprint:
+    """Rotate the line about its base toward the current memory, as if all earlier runs had been resized.
+
+    Runs that grow slowly get fewer workers and more pods, so a pod uses as much memory with three runs as it did with
+    eight. The samples alone would then suggest that runs use no memory, and that any number of them fits.
+    """
+    footprint = ctx.state.footprint
+    moments = footprint.moments
+    line = fitted_line(footprint)
+    runs = scrape.mean_runs
+    if line is None or runs < 1:
+        return footprint
+
+    # The ratio of measured to predicted memory is bounded, so that one scrape cannot move the line far.
+    predicted_bytes = line.base + line.run * runs
+    ratio = min(max(scrape.mean_bytes / predicted_bytes, 1.0 / GROWN_FACTOR), GROWN_FACTOR)
+    # What each run would have to add for the line to explain that ratio, apart from garbage.
+    missing_run_bytes = (ratio - 1.0) * (line.base / runs + line.run) - garbage_bytes(ctx, line) / runs
+
+    budget = ctx.memory_budget_bytes
+    is_urgent = missing_run_bytes > 0 and bool(budget and scrape.mean_bytes > budget)
+    if is_urgent and unresponsive_run_bytes(ctx, line.run + missing_run_bytes) is None:
+        # Workers are about to shrink, so the line follows at once. A negative covariance would absorb a part of the
+        # rotation, so it is raised to zero first.
+        added_run_bytes = missing_run_bytes
+        product_sum = max(moments.xy, moments.x * moments.y / moments.n)
+    else:
+        added_run_bytes = line.run * (ratio - 1.0) * DRIFT_SAMPLES / (moments.n + DRIFT_SAMPLES)
+        product_sum = moments.xy
+
+    # These are the sums that result if every past sample (x, y) becomes (x, y + added_run_bytes * x).
+    rotated = Moments(
+        n=moments.n,
+        x=moments.x,
+        y=moments.y + added_run_bytes * moments.x,
+        xx=moments.xx,
+        xy=product_sum + added_run_bytes * moments.xx,
+        yy=moments.yy + added_run_bytes * (2.0 * product_sum + added_run_bytes * moments.xx),
+    )
+    return replace(footprint, moments=rotated, run_bytes=line.run + added_run_bytes)

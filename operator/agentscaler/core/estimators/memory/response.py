@@ -1,0 +1,90 @@
+"""Does memory follow the runs at all?
+
+Some memory looks as if runs used it, but ending a run does not free it: a heap or a page cache that grows slowly, or
+memory that is never returned. New pods also hold less than old ones. All of these mislead the memory line, and fewer
+workers would not help. This module therefore looks only at the changes from one scrape to the next, which slow effects
+do not reach. It compares how far the memory of the largest pod moves with how far the runs of the busiest pod move.
+
+Invariant: memory counts as unresponsive only after the runs have actually changed. A steady load is no evidence.
+
+Example: between scrapes, the busiest pod gains or loses 4 runs, and the largest pod gains or loses 8 MiB. Memory moves
+by 2 MiB per run. If the line says 40 MiB per run, that is far less than half of it, so memory does not follow the runs.
+"""
+
+from __future__ import annotations
+
+from math import sqrt
+
+from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES, TAIL_HALF_LIFE_SECONDS
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
+from agentscaler.core.model.state import MemoryResponse
+
+MIN_CHANGES = 3.0
+"""The number of changes between scrapes that a conclusion needs, so that one coincidence gives none."""
+UNRESPONSIVE_SHARE = 0.5
+"""Memory does not follow the runs if it moved by less than this share of what was expected. The margin is wide, because
+a wrong conclusion lets too many runs into a pod."""
+HALF_LIFE_SECONDS = 180.0
+"""The changes lose half of their weight in this time, so the conclusion rests on the last few minutes."""
+HALF_LIFE_RISE = 0.1
+"""They also lose half of their weight whenever memory rises by this share. Evidence holds only for the level at which
+it was seen, because runs that have grown may respond differently."""
+COLLECTED_SHARE = 0.15
+"""Memory that falls by this share between two samples, although the runs did not fall, was garbage. Smaller falls are
+treated as noise."""
+
+
+def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> MemoryResponse:
+    """Record how the runs of the busiest pod and the memory of the largest pod have changed since the last sample."""
+    old = ctx.state.footprint.response
+    sampled_at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
+    sample = (sampled_at, runs, held_bytes)
+    previous_sample = old.last or sample
+    previous_at, previous_runs, previous_bytes = previous_sample
+    run_change = runs - previous_runs
+    byte_change = held_bytes - previous_bytes
+
+    samples = old.samples
+    run_squares = old.run_squares
+    byte_squares = old.byte_squares
+    if sampled_at > previous_at:
+        seconds = sampled_at - previous_at
+        risen_share = max(byte_change, 0.0) / max(held_bytes, 1.0)
+        fading_seconds = min(seconds, ctx.passes * RATE_SECONDS)
+        old_weight = 0.5 ** (fading_seconds / HALF_LIFE_SECONDS + risen_share / HALF_LIFE_RISE)
+        samples = old_weight * samples + ctx.sample_weight(old_weight)
+        byte_squares = old_weight * byte_squares + byte_change * byte_change
+        run_squares = old_weight * run_squares + run_change * run_change
+        if ctx.observation.signal(SignalName.IN_FLIGHT).derived:
+            # Runs that are derived from a rate are smooth. Add the random changes that the real runs had.
+            run_squares += runs * seconds / (seconds + ctx.amount(SignalName.SERVICE_TIME))
+
+    collected_garbage = run_change >= 0 and -byte_change > COLLECTED_SHARE * previous_bytes
+    return MemoryResponse(
+        samples=samples,
+        run_squares=run_squares,
+        byte_squares=byte_squares,
+        # If the memory sample is the same as before, it stays paired with the runs that it was first seen with.
+        last=previous_sample if sampled_at == previous_at else sample,
+        peak_runs=max(old.peak_runs * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), runs),
+        collected_at=ctx.now if collected_garbage else old.collected_at,
+    )
+
+
+def moved_bytes_per_run(response: MemoryResponse) -> float | None:
+    """Return how far memory has recently moved between scrapes for each run; None if the runs have hardly changed."""
+    if response.samples >= MIN_CHANGES and response.run_squares >= 1.0:
+        return sqrt(response.byte_squares / response.run_squares)
+    return None
+
+
+def unresponsive_run_bytes(ctx: DecisionContext, expected_bytes: float) -> float | None:
+    """Return the bytes that a run has been seen to move, if that is far less than expected.
+
+    None means that memory follows the runs as expected, or that nothing is known.
+    """
+    moved_bytes = moved_bytes_per_run(ctx.state.footprint.response)
+    if moved_bytes is not None and moved_bytes < UNRESPONSIVE_SHARE * expected_bytes:
+        return max(moved_bytes, MIN_RUN_BYTES)
+    return None
