@@ -128,7 +128,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation(
             "headroom for separate queues", {"estimators.demand.routing.SEPARATE_QUEUES": NEVER}, (x.BURSTY_RANDOM_8,)
         ),
-        Ablation("more of it after late runs", {"estimators.demand.routing.MAX_CAUTION": 1.0}, (x.BURSTY_RANDOM_8,)),
+        Ablation(
+            "more of it after late runs", {"estimators.demand.routing.MAX_LATENESS_RATIO": 1.0}, (x.BURSTY_RANDOM_8,)
+        ),
         Ablation("the minimum utilization", {"estimators.demand.routing.MIN_UTILIZATION": 0.01}, (x.ONE_WORKER,)),
         Ablation(
             "no pods that get no traffic", {"estimators.demand.routing.UNEVEN_SECONDS": NEVER}, (scenario("pinned"),)
@@ -186,7 +188,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation(
             "holding capacity while runs fail",
-            {"estimators.slo.objectives.budget_burns": Returns(False)},
+            {"estimators.slo.error_budget.budget_burns": Returns(False)},
             (x.RATE_LIMIT,),
         ),
     ),

@@ -272,8 +272,8 @@ def test_controller_state_stays_small(
         memory = decision.state
     assert len(json.dumps(encode(memory), separators=(",", ":"))) <= 6 * 1024
     assert len(memory.work) <= (75 + 5) / 5
-    assert all(now - later.at < 3600 for later in memory.peaks[1:])
-    assert memory.cut_tokens >= 0
+    assert all(now - later.at < 3600 for later in memory.slot_history[1:])
+    assert memory.cut_budget_runs >= 0
 
 
 @given(stories())

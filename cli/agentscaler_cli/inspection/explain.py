@@ -364,9 +364,9 @@ def _learned(e: Explanation, state: ControllerState) -> list[tuple[str, str]]:
     rows.append(("Memory per run", _run_memory(footprint.run_bytes)))
     if footprint.run_bytes and footprint.excess_bytes >= max(footprint.run_bytes, _MIN_SPIKE_BYTES):
         rows.append(("Memory spike", f"up to {format_bytes(footprint.excess_bytes)} more than expected in one pod"))
-    if state.pod_limit.most_workers < PodLimit.most_workers:
+    if state.pod_limit.max_workers < PodLimit.max_workers:
         why = "because pods were OOMKilled; it rises after a release or with a higher memory limit"
-        rows.append(("Worker cap", f"{int(state.pod_limit.most_workers)} per pod, {why}"))
+        rows.append(("Worker cap", f"{int(state.pod_limit.max_workers)} per pod, {why}"))
     if state.routing.stranded_share >= SEPARATE_QUEUES:
         rows.append(("Routing", "runs queue at one pod while others have idle workers, so each pod gets more headroom"))
     reported = next((each.value for each in e.signals if each.name == SignalName.WORKER_LIMIT), None)

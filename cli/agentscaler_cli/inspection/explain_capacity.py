@@ -9,7 +9,7 @@ from typing import Any, Final
 from rich.console import RenderableType
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.estimators.concurrency.capacity import Source, ceilings, known, lowest_ceiling
+from agentscaler.core.estimators.concurrency.capacity import Source, ceilings, lowest_ceiling, trusted_runs_with_source
 from agentscaler.core.estimators.concurrency.curve import suspected
 from agentscaler.core.estimators.concurrency.knee import open_calls
 from agentscaler.core.explanation.metrics import UNMEASURED
@@ -51,8 +51,10 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
     """Describe what a pod is planned for and why, given `status.effective` and the pods' concurrency limit."""
     capacity, block = state.capacity, (effective.get("tuning") or {}).get("workers") or {}
     bounds = {name: block[name] for name in ("min", "max", "initial") if block.get(name)}
-    runs, source = known(capacity, WorkerPolicy(Mode(block.get("mode", Mode.AUTO)), **bounds), applied)
-    if state.peak.runs >= 1 and "initial" not in bounds and not capacity.counted:
+    runs, source = trusted_runs_with_source(
+        capacity, WorkerPolicy(Mode(block.get("mode", Mode.AUTO)), **bounds), applied
+    )
+    if state.peak.runs >= 1 and "initial" not in bounds and not capacity.has_cohort_counters:
         yield from _seen_rows(state)
     else:
         yield "Capacity", f"{counted(runs, 'run')} per pod, {_SOURCES[source]}"
@@ -64,9 +66,9 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
         yield "Concurrency ceiling", "none found"
     elif capacity.curve.scores:
         yield "Concurrency ceiling", f"none found up to {counted(capacity.proven_concurrency, 'run')} per pod"
-    elif capacity.counted:
+    elif capacity.has_cohort_counters:
         yield "Concurrency ceiling", "not known yet"
-    if capacity.counted is False:
+    if capacity.has_cohort_counters is False:
         yield "Conservative sizing", UNMEASURED
     if (pods := state.experiment.pods_per_rate) > 0:
         yield "Load per pod", f"at most {60 / pods:.3g} runs a minute, for the {state.experiment.objective} objective"

@@ -9,7 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.api.conditions import ConditionType
-from agentscaler.core.estimators.slo.misses import SIGNALS
+from agentscaler.core.estimators.slo.measurement import SIGNALS
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import Health
 from agentscaler_cli.common.formatting import DASH, plain_table, quantity

@@ -129,7 +129,7 @@ class Agentscaler:
         self.state = replace(
             self.state,
             startup=Startup(seen_at=self.epoch),
-            needs=(Sample(self.epoch, float(replicas)),),
+            replica_history=(Sample(self.epoch, float(replicas)),),
         )
         self._buckets: tuple[tuple[float, float], ...] = ()
         self._buckets_at = -BUCKETS_SECONDS

@@ -28,7 +28,7 @@ def commit(before: ControllerState, decision: Decision, replicas: int) -> Contro
         announce(before, decision),
         settings=replace(decision.settings, replicas=replicas),
         changes=before.changes,
-        cut_tokens=before.cut_tokens,
+        cut_budget_runs=before.cut_budget_runs,
     )
 
 
@@ -38,4 +38,6 @@ def announce(before: ControllerState, decision: Decision) -> ControllerState:
     The operator may crash between storing this state and writing the count. The change therefore already counts against
     the rate policies, but a request in `spec.replicas` stays open, so that the next operator still applies it.
     """
-    return replace(decision.state, manual_replicas=before.manual_replicas, open_order=before.open_order)
+    return replace(
+        decision.state, manual_replicas=before.manual_replicas, pending_replica_request=before.pending_replica_request
+    )

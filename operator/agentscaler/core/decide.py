@@ -29,7 +29,7 @@ from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.estimators.demand import queue, sleep
 from agentscaler.core.estimators.memory.nesting import extra_runs
-from agentscaler.core.estimators.removal.drain import tokens_after
+from agentscaler.core.estimators.removal.drain import cut_budget_after
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.explanation.conditions import conditions
 from agentscaler.core.explanation.diagnosis import diagnose
@@ -118,12 +118,12 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         reason=reason,
         summary=summary,
         needed=proposal.needed,
-        kept=proposal.binding_limits,
-        ordered=_is_count_requested(ctx, proposal) or None,
+        binding_limits=proposal.binding_limits,
+        is_count_requested=_is_count_requested(ctx, proposal) or None,
         from_queue=_follows_queue_totals(ctx) or None,
         work=work,
-        demand_runs=work.ahead if work else None,
-        margin_runs=required_slots(ctx, work) - work.lasting if work else None,
+        demand_runs=work.forecast_load if work else None,
+        margin_runs=required_slots(ctx, work) - work.sustained_load if work else None,
         hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
         horizon_seconds=state.capacity.horizon_seconds,
         preferred_runs=_preferred_runs(ctx, settings.workers),
@@ -140,7 +140,7 @@ def _with_manual_overrides(
     """Put the modes and a conflict in front of the binding limits, which they override."""
     limits = (*manual_overrides(ctx, recommended, settings, proposal.binding_limits), *proposal.binding_limits)
     # Users ask about the replicas most often.
-    replicas_first = sorted(limits, key=lambda limit: limit.knob is not SettingName.REPLICAS)
+    replicas_first = sorted(limits, key=lambda limit: limit.setting is not SettingName.REPLICAS)
     return replace(proposal, binding_limits=tuple(replicas_first))
 
 
@@ -154,7 +154,7 @@ def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
 
 def _follows_queue_totals(ctx: DecisionContext) -> bool:
     """Return whether the count follows a broker's queue, and no pod is known to be busy."""
-    return ctx.knowledge is Knowledge.EXTERNAL and not queue.busy_workers(ctx)
+    return ctx.knowledge is Knowledge.EXTERNAL and not queue.max_busy_pods(ctx)
 
 
 def _preferred_runs(ctx: DecisionContext, workers: int | None) -> int | None:
@@ -179,8 +179,8 @@ def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
         tuned_at=ctx.now if has_more_workers or has_new_cache_values else ctx.state.tuned_at,
         changes=changes,
         starting_pods=tuple(pod.name for pod in starting_pods(ctx)),
-        cut_tokens=tokens_after(ctx, gone=-added_replicas),
-        open_order=_open_request(ctx, settings.replicas),
+        cut_budget_runs=cut_budget_after(ctx, removed_pods=-added_replicas),
+        pending_replica_request=_open_request(ctx, settings.replicas),
     )
 
 
@@ -190,7 +190,7 @@ def _open_request(ctx: DecisionContext, replicas: int) -> int | None:
     The request ends when its count is reached, or when the load adds pods. Only pods with state in memory need one,
     because the operator removes other pods by itself.
     """
-    requested = ctx.state.open_order
+    requested = ctx.state.pending_replica_request
     if requested is None or not ctx.policy.state_in_memory:
         return None
     is_reached = replicas <= requested

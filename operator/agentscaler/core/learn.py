@@ -28,9 +28,11 @@ from agentscaler.core.estimators.own_metrics.peak import learn_peak
 from agentscaler.core.estimators.own_metrics.steps import earned_runs, learn_served_load
 from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.scrapes import watch_timeouts
+from agentscaler.core.estimators.slo.crashes import watch_crashes
+from agentscaler.core.estimators.slo.error_budget import count_ended
 from agentscaler.core.estimators.slo.experiment import learn_experiment
-from agentscaler.core.estimators.slo.misses import watch_crashes, watch_misses
-from agentscaler.core.estimators.slo.objectives import count_ended, count_late
+from agentscaler.core.estimators.slo.lateness import count_late
+from agentscaler.core.estimators.slo.misses import watch_misses
 from agentscaler.core.estimators.startup import learn_startup
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import RATE_SECONDS, Health, Observation, SignalName
@@ -129,9 +131,9 @@ def _after_gap(ctx: DecisionContext, seconds_between_passes: float) -> Controlle
     if seconds_between_passes < 0:
         state = _without_future_times(state, ctx.now)
     was_interrupted = seconds_between_passes > max(2 * ctx.policy.interval_seconds, ctx.policy.window_seconds)
-    has_no_history = not state.needs
+    has_no_history = not state.replica_history
     if was_interrupted or has_no_history:
-        state = replace(state, needs=(*state.needs, Sample(ctx.now, float(ctx.target.replicas))))
+        state = replace(state, replica_history=(*state.replica_history, Sample(ctx.now, float(ctx.target.replicas))))
     if was_interrupted:
         state = replace(state, known_since=None, partial_since=None)
     return state
@@ -178,7 +180,7 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
 def _learn_capacity(ctx: DecisionContext) -> ControllerState:
     """Update a pod's capacity. Without cohort counters, assume the concurrency that pods have often served well."""
     capacity = learn_capacity(ctx)
-    if ctx.has_unknown_capacity and capacity.counted is not True:
+    if ctx.has_unknown_capacity and capacity.has_cohort_counters is not True:
         served_runs = min(earned_runs(ctx.state.served), ctx.policy.workers.usual_max)
         capacity = replace(capacity, assumed_concurrency=served_runs if served_runs > DEFAULT_WORKERS else None)
     return replace(ctx.state, capacity=capacity, recent_runs=remember_runs(ctx, capacity))
@@ -243,10 +245,10 @@ def restore(
         state = with_transient_fields(stored, ctx.state)
         state = replace(state, decided_at=ctx.now, partial_since=ctx.state.partial_since)
     # As after any gap, the current count counts as needed, and a scale-in waits for a full metrics window.
-    needs = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
+    replica_history = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(
         with_transient_fields(stored, state),
-        needs=needs,
+        replica_history=replica_history,
         known_since=None,
         recalled_since=state.known_since,
     )

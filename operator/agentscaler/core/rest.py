@@ -37,6 +37,7 @@ REST_SECONDS: Final = 600.0
 MEMORY_TOLERANCE: Final = 0.01
 """The share by which memory may move during a rest. It is smaller than a step in the climb of a leak."""
 _MEMORY: Final = frozenset({SignalName.MEMORY_MAX_BYTES, SignalName.MEMORY_MEAN_BYTES})
+"""The signals to which `MEMORY_TOLERANCE` applies."""
 _NOISE: Final = {
     SignalName.CPU_CORES: 0.02,
     SignalName.SCRAPE_WAIT: 0.05,
@@ -62,6 +63,7 @@ _SIGNS_OF_USE: Final = (
     SignalName.EXTERNAL_DEMAND,
     SignalName.EXTERNAL_RUNNING,
 )
+"""The signals that show a run, a job or a provider call. A service rests only while none of them is above 0."""
 
 
 class Pass(NamedTuple):
@@ -168,7 +170,8 @@ def ended(rest: Rest) -> Rest:
 def _ends_period(rest: Rest, now: float) -> bool:
     """Return whether an estimator begins a new period in this pass. Learning later would shift all of its periods."""
     state = rest.state
-    memory, served = state.climb.window, state.served.period
+    memory = state.climb.window
+    served = state.served.period
     if memory is not None and state.decided_at - memory.at < rest.policy.window_seconds <= now - memory.at:
         return True
     return served is not None and state.decided_at - served.since < RECENT_SECONDS <= now - served.since
@@ -197,7 +200,7 @@ def _is_settled(policy: Policy, target: Target, decision: Decision) -> bool:
         return False
     if target.rolling_out or target.remembered or target.ready_replicas != target.replicas:
         return False
-    if decision.work is not None and any(each.load or each.ahead for each in state.work):
+    if decision.work is not None and any(each.load or each.forecast_load for each in state.work):
         return False
     return decision.recommended.replicas <= _policy_at(policy, target, state.decided_at).replicas.min
 

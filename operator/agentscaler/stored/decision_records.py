@@ -21,7 +21,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored import state_versions
 from agentscaler.stored.legacy_keys import with_legacy_keys
-from agentscaler.stored.state_layout import from_stored, to_stored
+from agentscaler.stored.state_layout import from_stored, stored_key, to_stored
 
 MAX_PER_OBJECT: Final = 64
 MAX_TOTAL: Final = 10_000
@@ -32,12 +32,7 @@ MAX_BYTES: Final = 40 * 2**20
 log = logging.getLogger(__name__)
 
 
-def _key(field: str) -> str:
-    """Return the JSON key of a field. The controller state keeps the key that released versions wrote."""
-    return "memory" if field == "state" else field
-
-
-@with_config(ConfigDict(ser_json_inf_nan="strings", alias_generator=_key, serialize_by_alias=True))
+@with_config(ConfigDict(ser_json_inf_nan="strings", alias_generator=stored_key, serialize_by_alias=True))
 @dataclass(frozen=True, slots=True)
 class DecisionRecord:
     """One decision with all of its inputs."""
@@ -219,5 +214,5 @@ def _signature(record: DecisionRecord) -> tuple[Any, ...]:
     """Return the values whose change makes a record worth retaining, even if no setting changes."""
     decision = record.decision
     conditions = tuple((each.type, each.status, each.reason) for each in decision.conditions)
-    cause = decision.kept[0].limit if decision.kept else None  # several causes share one reason
+    cause = decision.binding_limits[0].limit if decision.binding_limits else None  # several causes share one reason
     return record.uid, record.generation, decision.reason, cause, conditions, bool(record.held)

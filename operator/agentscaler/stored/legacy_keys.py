@@ -59,13 +59,16 @@ def _forecast(policy: Policy, target: Target, observation: Observation, decision
     work, service = decision.work, observation.value(SignalName.SERVICE_TIME) or 0.0
     if work is None:
         return None
-    rate, slots = observation.value(SignalName.REQUEST_RATE_60) or 0.0, work.lasting + (decision.margin_runs or 0.0)
-    margin = {"deviations": 0.0, "headroom": slots / work.lasting if work.lasting else 1.0}
+    rate, slots = (
+        observation.value(SignalName.REQUEST_RATE_60) or 0.0,
+        work.sustained_load + (decision.margin_runs or 0.0),
+    )
+    margin = {"deviations": 0.0, "headroom": slots / work.sustained_load if work.sustained_load else 1.0}
     return {
         "busy_runs": work.running,
         "queued_runs": work.queued,
         "urgent_runs": work.running + work.queued,
-        "ahead_runs": work.ahead,
+        "ahead_runs": work.forecast_load,
         "arrival_rate": rate,
         "present_rate": rate,
         "service_seconds": service,

@@ -1,4 +1,7 @@
-"""The stored layout of the controller state.
+"""The stored keys and layout of the controller state and of decisions.
+
+A field that is renamed in the core keeps its released key. Pydantic applies `stored_key` to the fields of all nested
+types when it builds a schema, so a renamed field costs nothing when it is read or written.
 
 The core has one part of the state for each estimator. Status and decision records keep three of those parts under the
 key `learned`, where older operators and other programs read them.
@@ -19,19 +22,45 @@ _LEARNED: Final = {
     },
 }
 """The key in `learned` of each field of these parts. The part `lateness` is stored whole."""
-_RENAMED: Final = {"manual_takes_precedence": "manual_is_law"}
-"""The stored key of each field that has another name in the core."""
-_FIELDS: Final = {key: name for name, key in _RENAMED.items()}
+RELEASED_KEYS: Final = {
+    # DecisionRecord
+    "state": "memory",
+    # Decision, with its steps and limits
+    "binding_limits": "kept",
+    "is_count_requested": "ordered",
+    "setting": "knob",
+    # ControllerState
+    "cut_budget_runs": "cut_tokens",
+    "manual_takes_precedence": "manual_is_law",
+    "pending_replica_request": "open_order",
+    "replica_history": "needs",
+    "slot_history": "peaks",
+    # Work
+    "forecast_load": "ahead",
+    "sustained_load": "lasting",
+    # PodLimit
+    "kill_budget_runs": "may_lose",
+    "max_workers": "most_workers",
+    # Capacity
+    "has_cohort_counters": "counted",
+    # Experiment and Attempt
+    "futile_pods_per_rate": "futile",
+    "pause_before_fewer": "fewer",
+    "pause_before_more": "more",
+    "pods_per_rate_before_futile_step": "began_with",
+    "previous_pods_per_rate": "previous",
+}
+"""The stored key of each field that has another name in the core. An entry applies to all stored types."""
 
 
 def stored_key(field: str) -> str:
-    """Return the key of a top-level field."""
-    return _RENAMED.get(field, field)
+    """Return the key under which status and decision records store a field."""
+    return RELEASED_KEYS.get(field, field)
 
 
 def to_stored(state: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the JSON of a `ControllerState` in the stored layout."""
-    rest = {stored_key(name): value for name, value in state.items()}
+    """Move the JSON of a `ControllerState`, which already has the stored keys, into the stored layout."""
+    rest = dict(state)
     learned = {keys[name]: value for part, keys in _LEARNED.items() for name, value in rest.pop(part, {}).items()}
     if "lateness" in rest:
         learned["lateness"] = rest.pop("lateness")
@@ -40,7 +69,7 @@ def to_stored(state: Mapping[str, Any]) -> dict[str, Any]:
 
 def from_stored(stored: Mapping[str, Any]) -> dict[str, Any]:
     """Reverse `to_stored`. Unknown keys of `learned` are dropped."""
-    rest = {_FIELDS.get(key, key): value for key, value in stored.items()}
+    rest = dict(stored)
     learned = rest.pop("learned", None)
     if not isinstance(learned, Mapping):
         return rest

@@ -1,8 +1,9 @@
 """Migrations of the controller state from each stored format to the next. Objects and records keep it for years.
 
-Append a step to `STEPS` when a field in `core.model.state` is renamed, dropped or split, or changes its type, unit or
-meaning. A new field with a default needs no step. Never reuse a retired name: after a rollback, an older operator reads
-the names that it knows, and the first version discards the whole state if a single value has another type.
+Append a step to `STEPS` when a field in `core.model.state` is dropped or split, or changes its type, unit or meaning.
+A new field with a default needs no step. Neither does a renamed one, which keeps its key through
+`state_layout.RELEASED_KEYS`. Steps use the stored keys. Never reuse a retired key: after a rollback, an older operator
+reads the keys that it knows, and the first version discards the whole state if a single value has another type.
 """
 
 from __future__ import annotations

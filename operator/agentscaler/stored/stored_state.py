@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import fields, replace
-from typing import Any, Final
+from typing import Any, Final, NewType
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import ConfigDict, TypeAdapter, ValidationError
 
 from agentscaler.core.model.state import TRANSIENT_FIELDS, ControllerState, with_transient_fields
 from agentscaler.stored import state_versions
@@ -18,14 +18,18 @@ from agentscaler.stored.state_layout import from_stored, stored_key, to_stored
 
 MAX_CHANGES: Final = 40
 """The number of replica changes that are stored. Older ones are merged into the oldest stored change."""
-_REQUEST_FIELDS: Final = ("manual_replicas", "manual_takes_precedence", "open_order", "stopped")
+_REQUEST_FIELDS: Final = ("manual_replicas", "manual_takes_precedence", "pending_replica_request", "stopped")
 """The fields that detect a new replica request. If they are stale, a restart repeats a request or misses one."""
 _LEARNING: Final = ("learned", "usage", "capacity", "pod_limit", "leak", "experiment", "peak", "served")
 """The stored parts that take long to measure again."""
 _OPEN_SLOTS: Final = 1.3
 """The ratio of workers to the runs that version 1 sized a pod for."""
 _VERSION: Final = "version"
-_ADAPTER: Final = TypeAdapter(ControllerState)
+_StoredState = NewType("_StoredState", ControllerState)
+"""Pydantic rejects a configuration for a bare dataclass, and the core cannot import pydantic to declare one."""
+_ADAPTER: Final[TypeAdapter[ControllerState]] = TypeAdapter(
+    _StoredState, config=ConfigDict(alias_generator=stored_key, serialize_by_alias=True)
+)
 _DEFAULT: Final = ControllerState()
 
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from agentscaler.core.estimators.slo import objectives
+from agentscaler.core.estimators.slo import lateness
 from agentscaler.core.sizing import headroom
 from agentscaler_cli.simulate.engine.model import Routing, Variant
 from agentscaler_cli.simulate.run import prepare, simulate
@@ -67,17 +67,17 @@ def test_one_seed_supports_no_verdict() -> None:
 
 
 def test_an_override_reaches_importers_and_is_undone_after_an_exception() -> None:
-    stub, shipped = Argument(0), objectives.caution
+    stub, shipped = Argument(0), lateness.lateness_ratio
     inside = []
 
     def fail() -> None:
-        inside.extend([vars(headroom)["caution"], objectives.caution])
+        inside.extend([vars(headroom)["lateness_ratio"], lateness.lateness_ratio])
         raise KeyError
 
-    with pytest.raises(KeyError), applied(patches({"estimators.slo.objectives.caution": stub})):
+    with pytest.raises(KeyError), applied(patches({"estimators.slo.lateness.lateness_ratio": stub})):
         fail()
     assert inside == [stub, stub]
-    assert vars(headroom)["caution"] is objectives.caution is shipped
+    assert vars(headroom)["lateness_ratio"] is lateness.lateness_ratio is shipped
 
 
 def test_every_ablation_changes_something_that_the_core_has() -> None:

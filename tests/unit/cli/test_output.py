@@ -157,7 +157,7 @@ def test_explain_names_a_bypass_before_the_decision(status: str) -> None:
 
 def test_explain_shows_the_binding_constraint_and_the_next_one() -> None:
     decision = a_decision(queued=0.0, replicas=6)
-    first, second = decision.kept
+    first, second = decision.binding_limits
     assert (first.limit, second.limit) == ("short-history", "recent-work")
     text = printed(explained(from_record(dict(BODY), a_record(decision)), full=False, now=NOW))
     assert (
@@ -177,7 +177,7 @@ def test_explain_starts_with_the_decision_and_ends_with_the_signals() -> None:
 
 def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> None:
     footprint = Footprint(run_bytes=2.5 * 2**20, excess_bytes=40 * 2**20)
-    state = ControllerState(startup=Startup(12.0, NOW), footprint=footprint, pod_limit=PodLimit(most_workers=17.4))
+    state = ControllerState(startup=Startup(12.0, NOW), footprint=footprint, pod_limit=PodLimit(max_workers=17.4))
     body = {**BODY, "status": BODY["status"] | {"memory": {"core": stored_state.encode(state)}}}
     record = a_record(replace(a_decision(), state=state))
     for explanation, after in ((from_record(dict(BODY), record), TITLE), (from_status(body, missing=""), "Conditions")):
@@ -192,13 +192,16 @@ def test_explain_shows_learned_values_from_the_record_and_from_the_status() -> N
     [
         (Capacity(ceiling=4), "Concurrency ceiling: 4 runs per pod; more add latency but no throughput"),
         (Capacity(proven_concurrency=12.0, curve=Curve((0.0,))), "Concurrency ceiling: none found up to 12 runs"),
-        (Capacity(counted=True), "Concurrency ceiling: not known yet"),
-        (Capacity(counted=False), "Conservative sizing: The pods' metrics do not show how many runs"),
+        (Capacity(has_cohort_counters=True), "Concurrency ceiling: not known yet"),
+        (Capacity(has_cohort_counters=False), "Conservative sizing: The pods' metrics do not show how many runs"),
         (
             Capacity(ceiling=4, curve=Curve(points=(Point(2, 1, 3.0), Point(4, 90, 0.0), Point(8, 20, 0.693)))),
             "RUNS IN POD SAMPLES RUN TIME 4 90 1.00x ######## <- ceiling 8 20 2.00x ################",
         ),
-        (Capacity(counted=True), "Capacity: 8 runs per pod, assumed; if you know the agent's pool size, set"),
+        (
+            Capacity(has_cohort_counters=True),
+            "Capacity: 8 runs per pod, assumed; if you know the agent's pool size, set",
+        ),
         (Capacity(proven_concurrency=12.0), "Capacity: 12 runs per pod, measured; runs were no slower"),
         (Capacity(accepted=Sample(NOW, 5.0)), "Capacity: 5 runs per pod, measured from refused runs"),
     ],
@@ -214,7 +217,7 @@ def test_explain_shows_the_concurrency_ceiling(capacity: Capacity, expected: str
 
 
 def test_explain_shows_what_pods_without_a_stated_capacity_have_held() -> None:
-    state = ControllerState(capacity=Capacity(counted=False), peak=Peak(3.97), served=ServedLoad(2.14))
+    state = ControllerState(capacity=Capacity(has_cohort_counters=False), peak=Peak(3.97), served=ServedLoad(2.14))
     rows = dict(capacity_rows(state, {}, 0))
     assert rows["Capacity"] == "unknown; a pod was seen to hold at least 4 runs"
     assert rows["Served load"].startswith("a mean of 2.1 runs per pod")

@@ -41,8 +41,8 @@ def _at_maximum(inputs: Inputs) -> Iterator[ObjectProblem]:
     if inputs.decision is None:
         return
     needed, replicas = inputs.decision.needed or 0, inputs.live_replicas or 0
-    for limit in inputs.decision.kept:
-        is_bound = limit.knob is SettingName.REPLICAS and limit.reason in {Reason.BOUNDED_MAX, Reason.SCHEDULED}
+    for limit in inputs.decision.binding_limits:
+        is_bound = limit.setting is SettingName.REPLICAS and limit.reason in {Reason.BOUNDED_MAX, Reason.SCHEDULED}
         if is_bound and replicas >= limit.value < needed:
             yield ObjectProblem(ProblemKind.AT_MAXIMUM, limit.reason)
 

@@ -114,7 +114,7 @@ class Inputs:
         if policy is None or decision is None or policy.replicas.mode is not Mode.AUTO:
             return True
         maximum = policy.replicas.max
-        return bool(decision.ordered) or ((self.live_replicas or 0) > maximum == decision.settings.replicas)
+        return bool(decision.is_count_requested) or ((self.live_replicas or 0) > maximum == decision.settings.replicas)
 
     @property
     def needs_pod_runs(self) -> bool:

@@ -19,7 +19,7 @@ class Limit(NamedTuple):
     """The lowest allowed value; None for no lower bound."""
     max: int | None = None
     """The highest allowed value; None for no upper bound."""
-    knob: SettingName = SettingName.REPLICAS
+    setting: SettingName = SettingName.REPLICAS
     """The setting that is bounded. For the cache, the bounds are its size in bytes."""
     numbers: Mapping[str, object] = {}
     """Values for the placeholders in the cause's texts, in addition to `min` and `max`."""
@@ -37,11 +37,11 @@ class Limit(NamedTuple):
         return self._format(self.cause.message)
 
     def _format(self, template: str) -> str:
-        format_bound = in_mebibytes if self.knob is SettingName.CACHE else str
+        format_bound = in_mebibytes if self.setting is SettingName.CACHE else str
         return pluralized(template.format(min=format_bound(self.min), max=format_bound(self.max), **self.numbers))
 
 
 def no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iterator[Limit]:
     """Forbid reducing replicas and workers. The cache may still shrink, because that interrupts no run."""
     yield Limit(cause, min=ctx.current.replicas, numbers=numbers)
-    yield Limit(cause, min=ctx.current.workers, knob=SettingName.WORKERS, numbers=numbers)
+    yield Limit(cause, min=ctx.current.workers, setting=SettingName.WORKERS, numbers=numbers)

@@ -99,6 +99,6 @@ def manual_overrides(
         else:
             continue
         value = size_of(applied, setting)
-        is_limited = any(limit.knob is setting for limit in binding_limits)
+        is_limited = any(limit.setting is setting for limit in binding_limits)
         if value is not None and (is_limited or value != size_of(recommended, setting)):
             yield BindingLimit(setting, cause.label, value, cause.reason, cause.clause.format(mode=mode))

@@ -38,13 +38,13 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
 
     requested = requested_replicas(ctx.policy, ctx.state)
     if requested is not None:
-        state = replace(state, needs=(Sample(ctx.now, float(requested)),))
+        state = replace(state, replica_history=(Sample(ctx.now, float(requested)),))
         if requested != ctx.target.replicas:  # The earlier load must no longer keep pods.
-            state = replace(state, work=(), peaks=())
+            state = replace(state, work=(), slot_history=())
         must_wait = ctx.is_paused or ctx.target.workers_pending
         if must_wait and requested != 0:
             return state  # `manual_replicas` stays as it is, so the next decision sees the request again.
-        state = replace(state, open_order=max(requested, policy.min))
+        state = replace(state, pending_replica_request=max(requested, policy.min))
 
     # For a new object, any value except the schema's default must have been written by the user.
     previous_value = ReplicaPolicy.manual if state.manual_replicas is None else state.manual_replicas

@@ -20,6 +20,7 @@ from agentscaler.core.model.policy import Policy, ReplicaPolicy, Schedule
 from agentscaler.core.model.values import replace
 
 _MINUTES_PER_DAY = 24 * 60
+"""The length of a day on the clock, in minutes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -127,7 +127,7 @@ def is_failing(ctx: DecisionContext) -> bool:
     return has_known_problem and hides_demand(ctx)
 
 
-def runs_wait(ctx: DecisionContext) -> bool:
+def gates_hold_runs(ctx: DecisionContext) -> bool:
     """Return whether gates keep new runs in their queues because of a rate limit or an outage that still lasts."""
     problem_still_lasts = is_throttled(ctx) or _is_breaker_open(ctx)
     return problem_still_lasts and ctx.amount(SignalName.PROVIDER_WAIT_RATIO) >= WAITING_SHARE
@@ -140,7 +140,7 @@ def hides_demand(ctx: DecisionContext) -> bool:
     count either, because it has become the normal state.
     """
     shares = _call_shares(ctx)
-    if shares.throttled >= DOWN_SHARE or runs_wait(ctx) or _breakers_reject_most_runs(ctx) or _calls_hang(ctx):
+    if shares.throttled >= DOWN_SHARE or gates_hold_runs(ctx) or _breakers_reject_most_runs(ctx) or _calls_hang(ctx):
         return True
     failing_since = ctx.state.upstream_bad_since
     has_lasted_long = failing_since is not None and ctx.now - failing_since > RECENT_SECONDS
@@ -200,7 +200,7 @@ def _breakers_reject(ctx: DecisionContext, min_share: float) -> bool:
 
     Without a counter of rejected runs, an open breaker is enough.
     """
-    if _is_breaker_open(ctx) and runs_wait(ctx):
+    if _is_breaker_open(ctx) and gates_hold_runs(ctx):
         return True
     rejected_rate = ctx.value(SignalName.REJECTED_BREAKER_RATE)
     if rejected_rate is None:

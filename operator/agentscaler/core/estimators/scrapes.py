@@ -135,7 +135,7 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
 def _begin_episode(ctx: DecisionContext) -> ScrapeTimeouts | None:
     """Return a new episode if the scrapes suggest an overload, and otherwise None."""
     # Pods with cohort counters measure their own queue, and a queue worker gets no requests that could delay a scrape.
-    scrapes_wait_with_runs = not ctx.state.capacity.counted and ctx.policy.replicas.queue is None
+    scrapes_wait_with_runs = not ctx.state.capacity.has_cohort_counters and ctx.policy.replicas.queue is None
     if not (scrapes_wait_with_runs and _suggests_hidden_overload(ctx)):
         return None
     # The lost scrapes make this signal untrusted, but its value is still the best estimate of the earlier rate.

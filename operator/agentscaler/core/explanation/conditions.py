@@ -12,7 +12,7 @@ from agentscaler.core.constraints.schedules import unknown_zone
 from agentscaler.core.estimators.concurrency import bottleneck
 from agentscaler.core.estimators.demand import queue, sleep
 from agentscaler.core.estimators.memory.fit import is_memory_fixed, is_sized_above_objective
-from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.explanation.leak import memory_leak
 from agentscaler.core.explanation.metrics import metrics_available
 from agentscaler.core.explanation.objectives import objective_unreachable, objectives_met
@@ -104,7 +104,7 @@ def _persistent_cause(ctx: DecisionContext, state: ControllerState) -> Cause | N
     """Return a cause that is reported for as long as it exists, even if it changes no value in this decision."""
     if is_above_assumed_maximum(ctx):
         return Cause.UNSTATED_MAXIMUM
-    if state.open_order is not None:
+    if state.pending_replica_request is not None:
         return Cause.NAMED_SIZE
     if bottleneck.is_shared(ctx):
         return Cause.SHARED_BOTTLENECK
@@ -131,7 +131,7 @@ def _uneven_load(ctx: DecisionContext) -> Condition:
 
 def _stalled(ctx: DecisionContext) -> Condition | None:
     """Return the Stalled condition if pods do not start or a schedule is invalid, else None."""
-    pod = late_pod(ctx)
+    pod = blocking_pod(ctx)
     if pod:
         why = f"Requested pods are not becoming ready ({pod.problem_kind}). Run `kubectl describe pod` for details."
         return Condition(ConditionType.STALLED, True, Reason.PODS_NOT_COMING, why)

@@ -10,7 +10,7 @@ from agentscaler.core.estimators.demand import background, queue, sleep
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.fit import fit
 from agentscaler.core.estimators.provider import hides_demand
-from agentscaler.core.estimators.slo import experiment, misses
+from agentscaler.core.estimators.slo import crashes, experiment, misses
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import SignalName
@@ -28,7 +28,7 @@ def diagnose(ctx: DecisionContext) -> Diagnosis:
     """Return the bottleneck of the service, or else its state."""
     diagnosis = _diagnose_capacity(ctx)
     has_enough_capacity = diagnosis in {Diagnosis.STEADY, Diagnosis.OVERSIZED}
-    if has_enough_capacity and (misses.missed(ctx) or misses.has_crashed(ctx)):
+    if has_enough_capacity and (misses.missed(ctx) or crashes.has_crashed(ctx)):
         return Diagnosis.DEGRADED
     return diagnosis
 
@@ -55,7 +55,7 @@ def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
     workers = ctx.applied_workers or 1
     if work.surge:
         return Diagnosis.WORKER_BOUND if _possible_workers(ctx) > workers else Diagnosis.REPLICA_BOUND
-    exceeds_ceiling = work.lasting > (ceiling(ctx) or inf) * ctx.serving_pods
+    exceeds_ceiling = work.sustained_load > (ceiling(ctx) or inf) * ctx.serving_pods
     if ctx.state.backlog is not None or exceeds_ceiling:
         return Diagnosis.SLOW
     return _diagnose_utilization(ctx, work, runs_per_pod=min(workers, trusted_runs(ctx)))

@@ -19,6 +19,7 @@ _SCRAPES_TIME_OUT = (
     "The scrapes of most pods time out. If they wait behind runs, the pods are overloaded, so the operator tests "
     "whether more pods help. Otherwise, check that no NetworkPolicy blocks Prometheus, and that it is not overloaded."
 )
+"""The message for a service whose load is hidden because most scrapes time out."""
 
 
 def metrics_available(ctx: DecisionContext) -> Condition:

@@ -15,7 +15,7 @@ from agentscaler.core.estimators import provider, scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.fit import is_memory_fixed
-from agentscaler.core.estimators.slo import experiment, latency, misses
+from agentscaler.core.estimators.slo import crashes, experiment, hidden_wait, latency, measurement, misses
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import Health, SignalName
@@ -29,10 +29,12 @@ _MAPPING_REMEDIES = {
 }
 """The objectives that are measured from the agent's runs, each with the remedy for a missing metric."""
 _SCRAPES_TIME_OUT = "The scrapes of some pods time out, as they do when runs wait for a thread."
+"""The sentence that reports scrape timeouts as a sign that runs wait inside the agent."""
 _AFTER_CRASH = (
     "The agent has recently crashed. Run `kubectl logs --previous` to see why. "
     "If its heap was full, raise the memory limit or spec.tuning.replicas.min."
 )
+"""The sentences that report a recent crash, with its remedy."""
 
 
 def objectives_met(ctx: DecisionContext) -> Condition:
@@ -40,7 +42,7 @@ def objectives_met(ctx: DecisionContext) -> Condition:
     kind = ConditionType.OBJECTIVES_MET
     missed = misses.missed(ctx)
     lines = [f"{name} is missed. {_hidden_wait(ctx, name)}{_response(ctx, name)}" for name in missed]
-    if misses.has_crashed(ctx):  # A crash also explains missing metrics, so they get no line of their own.
+    if crashes.has_crashed(ctx):  # A crash also explains missing metrics, so they get no line of their own.
         lines.append(f"{Objective.ERROR_RATE} may omit lost runs. {_AFTER_CRASH}")
     else:
         without_data = _objectives_without_data(ctx)
@@ -68,7 +70,7 @@ def objective_unreachable(ctx: DecisionContext) -> Condition:
             "check the model provider and whatever else all pods share, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
-    if is_missed and not ctx.state.capacity.counted:
+    if is_missed and not ctx.state.capacity.has_cohort_counters:
         why = "The latency objective is missed, and it is not known yet whether more pods help."
         return Condition(kind, None, Reason.NOT_TESTED, why)
     return Condition(kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met.")
@@ -89,7 +91,7 @@ def _objectives_without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, 
     if not has_started_pods:
         return
     # The queue wait is left out, because only a gate or the agent contract measures a queue.
-    targets = misses.targets(ctx)
+    targets = measurement.targets(ctx)
     run_objectives = [objective for objective in _MAPPING_REMEDIES if objective in targets]
     if ctx.is_load_unknown:  # Memory has another source, so it is not listed here.
         yield from ((objective, "See the MetricsAvailable condition.") for objective in run_objectives)
@@ -110,7 +112,7 @@ def _objectives_without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, 
 
 def _remedy_for_signal(ctx: DecisionContext, objective: Objective) -> str:
     """Return what to do about the signal of the latency or error objective, or an empty string if nothing is wrong."""
-    health = ctx.observation.signal(misses.SIGNALS[objective]).health
+    health = ctx.observation.signal(measurement.SIGNALS[objective]).health
     if health in {Health.ERROR, Health.STALE}:
         return "Its query fails or its samples are old. Run `agentscaler explain` for details."
     # While no run ends, or none succeeds, there is nothing to measure.
@@ -125,7 +127,7 @@ def _remedy_for_signal(ctx: DecisionContext, objective: Objective) -> str:
 
 def _hidden_wait(ctx: DecisionContext, name: Objective) -> str:
     """Explain a miss of the latency objective that the agent's own histogram does not show."""
-    if name is Objective.LATENCY and misses.hidden_wait_seconds(ctx):
+    if name is Objective.LATENCY and hidden_wait.hidden_wait_seconds(ctx):
         return "Scrapes wait, so runs probably wait for a thread too, which the measured latency omits. "
     return ""
 

@@ -37,11 +37,13 @@ KILLED_MARGIN = 1.25
 THROTTLED_SHARE = 0.85
 """The share of the CPU limit above which the measured use may show the limit, and not the need."""
 _MEBIBYTE = 2**20
+"""The bytes in 1Mi, the unit in which memory is recommended."""
 _MEMORY_STEP_BYTES = 16 * _MEBIBYTE
 """Memory is rounded up to a multiple of this size, which gives round numbers for a manifest."""
 _STEPS_PER_CORE = 100
 """CPU is rounded up to a hundredth of a core, which is 10m."""
 _DAY_SECONDS = 86_400
+"""The length of a day, in seconds."""
 
 
 @dataclass(frozen=True, slots=True)

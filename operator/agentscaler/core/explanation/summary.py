@@ -67,7 +67,7 @@ def _applied_steps(ctx: DecisionContext, proposal: Proposal, setting: SettingNam
     """Return the steps of a setting. Outside Auto mode, they are only recommendations and explain no change."""
     if ctx.policy.modes[setting] is not Mode.AUTO and not ctx.is_stopped:
         return []
-    return [step for step in proposal.steps if step.knob is setting]
+    return [step for step in proposal.steps if step.setting is setting]
 
 
 def _decisive_steps(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:

@@ -161,7 +161,7 @@ class DecisionContext:
         signal = self.observation.signal(SignalName.WORKER_LIMIT)
         is_reported = signal.value is not None
         # A failed query does not show that there is no limit, unless the pods are known to lack the cohort counters.
-        may_be_reported = signal.health is not Health.EMPTY and self.state.capacity.counted is not False
+        may_be_reported = signal.health is not Health.EMPTY and self.state.capacity.has_cohort_counters is not False
         is_set_by_operator = self.policy.workers.mode is Mode.AUTO and self.live.workers is not None
         return is_reported or may_be_reported or is_set_by_operator
 
@@ -173,7 +173,7 @@ class DecisionContext:
         `workers.initial` or with the target of a queue. `estimators.own_metrics` sizes such pods.
         """
         is_stated_by_user = self.policy.workers.initial is not None or self.policy.replicas.queue is not None
-        return not (self.state.capacity.counted or is_stated_by_user or self.has_worker_limit)
+        return not (self.state.capacity.has_cohort_counters or is_stated_by_user or self.has_worker_limit)
 
     @property
     def limits_runs(self) -> bool:

@@ -45,8 +45,8 @@ class Step:
 
     rule: str
     """The name of the rule or limit that made the change."""
-    knob: SettingName
-    """The setting that changed. Decision records store this field, so it keeps its name."""
+    setting: SettingName
+    """The setting that changed."""
     before: int | str | None
     """The value before the step, as `settings.describe` returns it."""
     after: int | str | None
@@ -60,7 +60,7 @@ class Step:
 class BindingLimit:
     """A constraint that holds a setting away from what the load needs."""
 
-    knob: SettingName
+    setting: SettingName
     """The setting that is held."""
     limit: str
     """The label of the constraint, as `explain` prints it."""
@@ -103,9 +103,9 @@ class Decision:
     """The replicas that an HPA targeting 70 % busy workers would request. It is for comparison only."""
     needed: int | None = None
     """The replicas that the load needs before any constraint applies; None if that is unknown."""
-    kept: tuple[BindingLimit, ...] = ()
+    binding_limits: tuple[BindingLimit, ...] = ()
     """For each setting, the constraint that determines its value, followed by those that would do so without it."""
-    ordered: bool | None = None
+    is_count_requested: bool | None = None
     """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""
     from_queue: bool | None = None
     """True if no pod exports its runs and the count follows the queue. A scale-in then needs no per-pod numbers."""
@@ -115,7 +115,7 @@ class Decision:
     """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
     trial_runs: int | None = None
     """The concurrency up to which one pod, the scout, should take new runs first; None if there is nothing to test.
-    Decision records store this field, so it keeps its name."""
+    It has the name of the hint that sends it to the pods."""
     extra_runs: int | None = None
     """The most runs that a gate may start above its workers to end a deadlock of nested runs. It is None unless memory
     allows fewer than the gate's default."""

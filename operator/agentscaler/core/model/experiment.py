@@ -59,7 +59,7 @@ class Attempt:
     """When the step began."""
     adds: bool
     """Whether the step adds pods. Otherwise it removes some."""
-    previous: float
+    previous_pods_per_rate: float
     """The `pods_per_rate` that returns if the step is undone."""
     before: tuple[Measurement, ...]
     """The signals before the step, with which its result is compared."""
@@ -109,16 +109,16 @@ class Experiment:
     """The mean of each tested signal since `settled_at`. It is measured only while `pods_per_rate` is not 0."""
     tested: tuple[Measurement, ...] = ()
     """For each objective, the worst miss against which pods have been tried."""
-    futile: float = 0.0
+    futile_pods_per_rate: float = 0.0
     """The `pods_per_rate` that did not help; 0 unless the last step that added pods was undone for that reason."""
-    more: Pause = Pause()
+    pause_before_more: Pause = Pause()
     """The pause before the next test with more pods."""
-    fewer: Pause = Pause()
+    pause_before_fewer: Pause = Pause()
     """The pause before the next test with fewer pods."""
     subject: str = ""
     """The version of the pods and the targets, as one string. If it changes, the tests and the pauses are forgotten."""
-    began_with: float = 0.0
-    """The `pods_per_rate` that the service had before the step that did not help; 0 whenever `futile` is 0."""
+    pods_per_rate_before_futile_step: float = 0.0
+    """The `pods_per_rate` before the step that did not help; 0 whenever `futile_pods_per_rate` is 0."""
     usual: UsualLoad | None = None
     """The load per pod at which the objectives have recently been met; None if that is unknown."""
     before_miss: UsualLoad | None = None

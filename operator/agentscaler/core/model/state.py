@@ -27,7 +27,7 @@ It is longer than the window of any signal, so the event has then left the metri
 taken to be the normal state, such as a provider that fails a part of its calls.
 """
 
-LASTING_SECONDS = 3600.0
+LONG_TERM_SECONDS = 3600.0
 """The approximate time over which long-term sums decay, such as the error budget and the memory model.
 
 A longer time would average out more noise, and a shorter one would follow a changed service sooner.
@@ -114,12 +114,12 @@ class Work:
     """The runs that have a worker."""
     queued: float
     """The runs that wait for a worker. They include recently rejected runs, because clients retry those."""
-    lasting: float
+    sustained_load: float
     """The sustained load: the mean of the last scrapes, or a significant jump above it. It excludes the queue of a
     surge, which is gone once new pods have worked it off."""
-    ahead: float
-    """The load that is forecast for the time when new pods are ready. It exceeds `lasting` only during a surge and
-    while the runs of the surge last."""
+    forecast_load: float
+    """The load that is forecast for the time when new pods are ready. It exceeds `sustained_load` only during a surge
+    and while the runs of the surge last."""
     surge: bool
     """Whether there is a *surge*: the queue takes longer to drain than the queue-wait objective allows."""
     certain: bool
@@ -131,7 +131,7 @@ class Work:
     busiest: float = 0.0
     """Runs in flight in the busiest pod, or 0 if that is unknown."""
     jumped: bool = False
-    """Whether the arrivals have suddenly risen. `lasting` is then the load that they will cause."""
+    """Whether the arrivals have suddenly risen. `sustained_load` is then the load that they will cause."""
 
     @property
     def load(self) -> float:
@@ -192,9 +192,9 @@ class Footprint:
 class PodLimit:
     """The cap on workers that OOM kills have caused. See `estimators.memory.fit`."""
 
-    most_workers: float = 1000.0
+    max_workers: float = 1000.0
     """The cap. Kills lower it by a share, and completed runs raise it again. The default stands for no cap."""
-    may_lose: float = 0.0
+    kill_budget_runs: float = 0.0
     """The kill budget: the runs that OOM kills may still abort before the cap is lowered."""
     killed_at: float = 0.0
     """The time of the last kill that has been counted; 0 if there was none."""
@@ -293,7 +293,7 @@ class Capacity:
     """How much of its CPU limit a pod uses."""
     probes: Utilization = Utilization()
     """How many of a pod's readiness probes are slow, which shows a blocked event loop."""
-    counted: bool | None = None
+    has_cohort_counters: bool | None = None
     """Whether the pods export the cohort counters, as gates and client libraries do; None until that is known."""
     horizon_seconds: int | None = None
     """The time after its admission at which the pods count a run (see `cohort`); None for their default."""
@@ -374,7 +374,7 @@ class InitialValues:
 class ControllerState:
     """The state carried from one decision to the next. It is stored in status, except for `TRANSIENT_FIELDS`.
 
-    Field names are stored too, so renaming one needs its released key in `stored/state_layout.py`.
+    Field names are stored too, so renaming one needs an entry in `stored.state_layout.RELEASED_KEYS`.
     """
 
     settings: Settings | None = None
@@ -407,15 +407,15 @@ class ControllerState:
     """The test for a shared bottleneck; None while the service keeps up."""
     routing: Routing = Routing()
     ended: Ended = Ended()
-    cut_tokens: float = 0.0
-    """The number of runs that scale-in may currently interrupt. Completed runs add to it, and removed pods spend it."""
+    cut_budget_runs: float = 0.0
+    """The *cut budget*: the runs that scale-in may interrupt. Completed runs add to it, and removed pods spend it."""
 
     manual_replicas: int | None = None
     """The last processed `spec.replicas`. When that field changes, scaling restarts once from the new count."""
     manual_takes_precedence: bool = False
     """Whether the user wrote `spec.replicas` for a mode other than Auto, so that it is applied as is. The API server's
     default and a value left over from Auto mode do not count, so switching the mode keeps the current pods."""
-    open_order: int | None = None
+    pending_replica_request: int | None = None
     """A lower replica count that the user requested for stateful pods, and that the load has not allowed yet."""
     stopped: bool = False
     """Whether the Deployment was scaled to zero by hand. It stays there until the user sets another count."""
@@ -442,10 +442,10 @@ class ControllerState:
 
     work: tuple[Work, ...] = ()
     """The load at the scrapes of about the last minute, oldest first."""
-    peaks: tuple[Sample, ...] = ()
+    slot_history: tuple[Sample, ...] = ()
     """The history of the worker slots that the load needed, for the stabilization windows. Each sample applies until
     the time of the next one."""
-    needs: tuple[Sample, ...] = ()
+    replica_history: tuple[Sample, ...] = ()
     """The same history for needs that are counted in replicas. They come from external demand, the objectives, hanging
     calls, a changed `spec.replicas`, or the count that the operator found when it started."""
     called_at: float = 0.0
@@ -468,8 +468,8 @@ TRANSIENT_FIELDS = (
     "known_since",
     "recalled_since",
     "work",
-    "peaks",
-    "needs",
+    "slot_history",
+    "replica_history",
     "called_at",
     "crashed_at",
     "grown",

@@ -56,6 +56,7 @@ _FIELDS = (
         "circuitBreaker.waitDurationInOpenStateSeconds",
     ),
 )
+"""The values of the cache and the circuit breaker whose initial value a user can edit in the spec."""
 
 
 def initial_values(ctx: DecisionContext) -> InitialValues | None:

@@ -17,14 +17,14 @@ from __future__ import annotations
 from math import ceil, sqrt
 
 from agentscaler.core.estimators.concurrency.capacity import (
+    EXPLORATION_STEP,
     EXTRA_RUNS,
-    STEP,
     Source,
     ceiling,
     ceilings,
     is_paused,
-    known,
     trusted_runs,
+    trusted_runs_with_source,
 )
 from agentscaler.core.estimators.concurrency.cohorts import applied_horizon
 from agentscaler.core.estimators.concurrency.proof import is_doubtful
@@ -58,7 +58,7 @@ MIN_ADDED_PODS = 4
 def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     """Return the concurrency that the scout should try, or None if there is nothing to gain."""
     capacity = ctx.state.capacity
-    if not capacity.counted or is_paused(capacity, ctx.now):
+    if not capacity.has_cohort_counters or is_paused(capacity, ctx.now):
         return None
     minimum_replicas = ctx.policy.replicas.min
     if minimum_replicas > 1 and ctx.current.replicas <= minimum_replicas:  # A higher concurrency would save no pod.
@@ -82,7 +82,7 @@ def _concurrency_to_try(ctx: DecisionContext, trusted: int, *, were_runs_slower:
     """Return the scout's next step: a small one above a known ceiling, and a large one if evidence is slow to get."""
     capacity = ctx.state.capacity
     if capacity.ceiling:
-        return ceil(STEP * trusted)
+        return ceil(EXPLORATION_STEP * trusted)
     is_proven = capacity.proven_concurrency >= trusted and not were_runs_slower
     if is_proven and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
         return ceil(LONG_STEP * trusted)
@@ -109,7 +109,7 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
         ctx: The context.
         turnover: The share of runs that end before a new pod is ready.
     """
-    if not ctx.state.capacity.counted or ceiling(ctx):
+    if not ctx.state.capacity.has_cohort_counters or ceiling(ctx):
         return 1
     trusted = trusted_runs(ctx)
     load = max(_observed_load(work) for work in ctx.state.work)
@@ -118,7 +118,7 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
     else:
         for_load = _replicas_without_scout(ctx, load, trusted)
     # A load that is only expected, after a jump in arrivals, may fill the pods up to the next step.
-    for_forecast = replicas_for(ctx.state.work[-1].lasting, _next_step(trusted))
+    for_forecast = replicas_for(ctx.state.work[-1].sustained_load, _next_step(trusted))
 
     ready_pods = ctx.serving_pods
     largest_step = max(MAX_GROWTH_FACTOR * ready_pods, ready_pods + MIN_ADDED_PODS, ctx.current.replicas)
@@ -127,7 +127,7 @@ def trusted_replicas(ctx: DecisionContext, turnover: float) -> int:
 
 def _observed_load(work: Work) -> float:
     """Return the sustained load, without the runs that a jump in arrivals has not brought yet."""
-    return min(work.lasting, work.load) if work.jumped else work.lasting
+    return min(work.sustained_load, work.load) if work.jumped else work.sustained_load
 
 
 def _replicas_with_scout(ctx: DecisionContext, load: float, trusted: int, turnover: float) -> int:
@@ -175,7 +175,7 @@ def _has_scout(ctx: DecisionContext) -> bool:
 def _may_all_pods_explore(ctx: DecisionContext) -> bool:
     """Return whether at least half of the trusted runs are proven, and nothing speaks against more."""
     capacity = ctx.state.capacity
-    trusted, source = known(capacity, ctx.policy.workers, ctx.applied_workers)
+    trusted, source = trusted_runs_with_source(capacity, ctx.policy.workers, ctx.applied_workers)
     if capacity.knee.runs:
         proven_runs = float(capacity.knee.runs)
         is_ceiling_suspected = capacity.knee.is_suspected
@@ -189,4 +189,4 @@ def _may_all_pods_explore(ctx: DecisionContext) -> bool:
 
 def _next_step(runs: int) -> int:
     """Return the usual concurrency to try after this one."""
-    return ceil(STEP * runs) + min(EXTRA_RUNS, runs // 4)
+    return ceil(EXPLORATION_STEP * runs) + min(EXTRA_RUNS, runs // 4)

@@ -16,9 +16,9 @@ from __future__ import annotations
 from math import ceil, exp, sqrt
 
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE
-from agentscaler.core.estimators.concurrency.capacity import STEP, has_no_slack
+from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP, has_no_slack
 from agentscaler.core.estimators.demand.routing import safe_concurrency
-from agentscaler.core.estimators.slo.objectives import CAUTION, caution
+from agentscaler.core.estimators.slo.lateness import MAX_HEADROOM_FACTOR, lateness_ratio
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.model.state import Work
@@ -109,7 +109,7 @@ def _with_reserve(ctx: DecisionContext, work: Work) -> float:
     reserve = RESERVE * _headroom_factor(ctx) if has_queue_metric else RESERVE_WITHOUT_QUEUE
     if has_no_slack(ctx):
         reserve = max(reserve, RESERVE_AT_CEILING * turnover(ctx))
-    return work.lasting * (1.0 + reserve)
+    return work.sustained_load * (1.0 + reserve)
 
 
 def _headroom_factor(ctx: DecisionContext) -> float:
@@ -117,7 +117,7 @@ def _headroom_factor(ctx: DecisionContext) -> float:
 
     The effect of late runs is capped, because a longer stabilization window is the remedy for recurring bursts.
     """
-    return min(caution(ctx), CAUTION) * turnover(ctx)
+    return min(lateness_ratio(ctx), MAX_HEADROOM_FACTOR) * turnover(ctx)
 
 
 def _slots_for_separate_queues(ctx: DecisionContext, work: Work) -> float:
@@ -125,9 +125,9 @@ def _slots_for_separate_queues(ctx: DecisionContext, work: Work) -> float:
     workers = sustained_workers(ctx, ctx.current.workers)
     if retests_ceiling(ctx):
         # With the full headroom, hardly any pod would exceed the ceiling, so it would never be tested.
-        workers = min(ceil(STEP * workers) + 1, ctx.applied_workers or workers)
+        workers = min(ceil(EXPLORATION_STEP * workers) + 1, ctx.applied_workers or workers)
     safe_runs_per_pod = safe_concurrency(ctx, workers)
     if safe_runs_per_pod is None:
         return 0.0
-    pods = work.lasting / safe_runs_per_pod
+    pods = work.sustained_load / safe_runs_per_pod
     return pods * planned_runs(ctx, ctx.current.workers)

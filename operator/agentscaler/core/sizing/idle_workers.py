@@ -75,7 +75,7 @@ def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Lim
     is_small_gain = current_workers < maximum < min(proposed_workers, (1.0 + MIN_CHANGE) * current_workers)
     if is_small_gain and current_workers >= fewest_workers:
         maximum = current_workers
-    yield Limit(Cause.IDLE_WORKERS, max=maximum, knob=SettingName.WORKERS)
+    yield Limit(Cause.IDLE_WORKERS, max=maximum, setting=SettingName.WORKERS)
 
 
 def _can_trade_workers_for_cache(ctx: DecisionContext) -> bool:
@@ -101,7 +101,7 @@ def _worker_demand(ctx: DecisionContext, work: Work, proposed_workers: int) -> _
     """Return the demand of the current and the recorded load. It includes the workers that the user has asked for."""
     policy = ctx.policy
     fewest_pods = max(policy.replicas.min, 1)
-    loads = [work.ahead, work.load, *(sample.value for sample in ctx.state.peaks)]
+    loads = [work.forecast_load, work.load, *(sample.value for sample in ctx.state.slot_history)]
     peak_runs = max(max(loads) / fewest_pods, ctx.amount(SignalName.IN_FLIGHT_MAX))
     for_usual_load = SPARE_WORKERS * median(loads) / fewest_pods
     stated_workers = max(policy.workers.initial or DEFAULT_WORKERS, policy.workers.min)

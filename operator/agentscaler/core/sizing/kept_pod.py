@@ -13,7 +13,7 @@ returns to 3 and that pod goes.
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.memory.leak import needs_witness, seconds_to_keep
+from agentscaler.core.estimators.memory.leak import seconds_to_keep, should_keep_pod
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Leak, Replacement
 from agentscaler.core.model.values import replace
@@ -42,7 +42,7 @@ def keep_instead_of_draining(
     replacement = progress.replacement
     if replacement is None or not progress.proposal.leaving_pod:
         return leak, progress
-    if leak.kept_pod or not needs_witness(ctx, leak):
+    if leak.kept_pod or not should_keep_pod(ctx, leak):
         return leak, progress
 
     with_kept_pod = update_deadline(ctx, replace(leak, kept_pod=replacement.pod))

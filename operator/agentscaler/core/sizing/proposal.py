@@ -46,7 +46,7 @@ class Proposal:
 
         Such a setting is not tuned in the same decision, because that would hide the edit's value and its reason.
         """
-        return any(step.rule == "edit" and step.knob is setting for step in self.steps)
+        return any(step.rule == "edit" and step.setting is setting for step in self.steps)
 
     def set(
         self, rule: str, setting: SettingName, value: int | Cache | Breaker, reason: Reason, message: str
@@ -77,7 +77,7 @@ def apply_limits(proposal: Proposal, setting: SettingName, limits: tuple[Limit, 
     proposed_value = size_of(proposal.settings, setting)
     if proposed_value is None:
         return proposal
-    setting_limits = [limit for limit in (*proposal.limits, *limits) if limit.knob is setting]
+    setting_limits = [limit for limit in (*proposal.limits, *limits) if limit.setting is setting]
     clamps = list(_clamps(proposed_value, setting_limits))
     if not clamps:
         return proposal
@@ -106,7 +106,7 @@ def _binding_limits(proposed_value: int, limits: list[Limit], clamps: list[_Clam
     while clamps and clamps[-1].value != proposed_value:
         last_clamp = clamps[-1]
         binding = _strongest_limit(proposed_value, limits, last_clamp)
-        yield BindingLimit(binding.knob, binding.cause.label, last_clamp.value, binding.cause.reason, binding.why)
+        yield BindingLimit(binding.setting, binding.cause.label, last_clamp.value, binding.cause.reason, binding.why)
         limits = [limit for limit in limits if limit.cause is not binding.cause]
         clamps = list(_clamps(proposed_value, limits))
 

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.memory.leak import is_near_ceiling, lookback_seconds, rounds_left
-from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.leak import Leak, PodMemory, Replacement
 from agentscaler.core.model.observation import RATE_SECONDS
@@ -59,7 +59,7 @@ class _Candidate(NamedTuple):
 
 def is_blocked(ctx: DecisionContext) -> bool:
     """Return whether requested pods do not start."""
-    return ctx.target.cannot_create_pods or late_pod(ctx) is not None
+    return ctx.target.cannot_create_pods or blocking_pod(ctx) is not None
 
 
 def is_service_known(ctx: DecisionContext) -> bool:
@@ -70,7 +70,7 @@ def is_service_known(ctx: DecisionContext) -> bool:
 def begin_round(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Replacement | None:
     """Choose the old pods of a new round. Return None if no pod is due yet, or if no round can begin now."""
     pods = ctx.target.pod_memory
-    if pods is None or not is_service_known(ctx) or late_pod(ctx):
+    if pods is None or not is_service_known(ctx) or blocking_pod(ctx):
         return None
     proposed_replicas = proposal.settings.replicas
     free_replicas = ctx.policy.replicas.max - proposed_replicas
@@ -232,13 +232,13 @@ def _describe_leak(replacement: Replacement) -> str:
 def override_replicas(proposal: Proposal, replicas: int, why: str) -> Proposal:
     """Set the replicas, and drop their earlier steps and binding limits, which no longer explain the count."""
     settings = proposal.settings
-    first_step = next((step for step in proposal.steps if step.knob is SettingName.REPLICAS), None)
+    first_step = next((step for step in proposal.steps if step.setting is SettingName.REPLICAS), None)
     if first_step is not None and isinstance(first_step.before, int):
         settings = replace(settings, replicas=first_step.before)
     without_replica_steps = replace(
         proposal,
         settings=settings,
-        steps=tuple(step for step in proposal.steps if step.knob is not SettingName.REPLICAS),
-        binding_limits=tuple(limit for limit in proposal.binding_limits if limit.knob is not SettingName.REPLICAS),
+        steps=tuple(step for step in proposal.steps if step.setting is not SettingName.REPLICAS),
+        binding_limits=tuple(limit for limit in proposal.binding_limits if limit.setting is not SettingName.REPLICAS),
     )
     return without_replica_steps.set("replace-leaking-pod", SettingName.REPLICAS, replicas, Reason.MEMORY_LEAK, why)

@@ -56,7 +56,7 @@ class _Forecast(NamedTuple):
     @property
     def peak_slots(self) -> float:
         """The slots for the sustained load, or for a surge if that needs more."""
-        return max(self.slots, self.work.ahead)
+        return max(self.slots, self.work.forecast_load)
 
 
 def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -192,7 +192,7 @@ def _capacity_minimums(
 ) -> list[Limit]:
     """Return the two minimums for pods that are sized for fewer runs than they have workers."""
     trusted_runs_per_pod = trusted_runs(ctx)
-    lack_of_proof = Cause.CONSOLIDATION if ctx.state.capacity.counted else Cause.UNMEASURED
+    lack_of_proof = Cause.CONSOLIDATION if ctx.state.capacity.has_cohort_counters else Cause.UNMEASURED
     planned_cause = Cause.RARE_RUN if planned_runs_per_pod < trusted_runs_per_pod else lack_of_proof
     return [
         Limit(planned_cause, min=for_planned_runs, numbers={"runs": planned_runs_per_pod}),
@@ -205,7 +205,7 @@ def _load_still_fits(ctx: DecisionContext, forecast: _Forecast) -> bool:
     current = ctx.current.replicas
     sustained_slots = headroom.barely_sufficient_slots(ctx, forecast.work) * forecast.growth
     holds_sustained_load = sustained_slots <= forecast.planned_runs_per_pod * current
-    holds_surge = forecast.work.ahead <= forecast.effective_concurrency * current
+    holds_surge = forecast.work.forecast_load <= forecast.effective_concurrency * current
     return holds_sustained_load and holds_surge
 
 

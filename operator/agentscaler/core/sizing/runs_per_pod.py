@@ -43,7 +43,7 @@ def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
     """Return the runs per pod that a sustained load is sized for: the workers, or fewer if that may be unsafe."""
     policy = ctx.policy.workers
     runs = sustained_workers(ctx, workers)
-    if not ctx.state.capacity.counted:
+    if not ctx.state.capacity.has_cohort_counters:
         # With cohort counters, `exploration.trusted_replicas` keeps the pods within the trusted runs instead.
         runs = min(runs, trusted_runs(ctx))
     if policy.mode is not Mode.AUTO:

@@ -23,7 +23,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators.own_metrics import steps
 from agentscaler.core.estimators.slo import experiment
-from agentscaler.core.estimators.slo.objectives import caution
+from agentscaler.core.estimators.slo.lateness import lateness_ratio
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
@@ -119,7 +119,7 @@ def stabilization_windows(ctx: DecisionContext) -> Windows:
             scale_out_seconds=behavior.scale_up.stabilization_window_seconds,
         )
     # One burst with late runs does not show that bursts return, so the window grows only with further episodes.
-    lateness_factor = min(caution(ctx), max(ctx.state.lateness.episodes, 1.0))
+    lateness_factor = min(lateness_ratio(ctx), max(ctx.state.lateness.episodes, 1.0))
     seconds_for_bursts = min(SCALE_IN_WINDOW_SECONDS * lateness_factor, RECENT_SECONDS)
     seconds_for_startup = MIN_WINDOW_STARTUPS * ctx.state.startup.seconds
     return Windows(
@@ -132,9 +132,9 @@ def slots_within(ctx: DecisionContext, seconds: float) -> tuple[Sample, ...]:
     """Return the recorded slots that were needed at any time in the last `seconds`, oldest first."""
     if not seconds:
         return ()
-    first_inside = bisect_right(ctx.state.peaks, ctx.now - seconds, key=_sample_time)
+    first_inside = bisect_right(ctx.state.slot_history, ctx.now - seconds, key=_sample_time)
     # A sample applies until the next one, so the last sample before the window reaches into it.
-    return ctx.state.peaks[max(first_inside - 1, 0) :]
+    return ctx.state.slot_history[max(first_inside - 1, 0) :]
 
 
 def replicas_to_keep(ctx: DecisionContext, seconds: float, runs_per_pod: int) -> int:
@@ -154,7 +154,7 @@ def _highest_slots(ctx: DecisionContext, seconds: float) -> float:
 def _highest_need(ctx: DecisionContext, need: int, runs_per_pod: int, seconds: float) -> int:
     """Return the most replicas that were needed in the last `seconds`, and at least `need`."""
     for_slots = replicas_for(_highest_slots(ctx, seconds), runs_per_pod, minimum=0)
-    counted_in_pods = (int(sample.value) for sample in ctx.state.needs if ctx.now - sample.at < seconds)
+    counted_in_pods = (int(sample.value) for sample in ctx.state.replica_history if ctx.now - sample.at < seconds)
     return max(need, for_slots, *counted_in_pods)
 
 

@@ -12,11 +12,11 @@ less than 8 %.
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.concurrency.capacity import ceiling, most_workers, worker_cap
+from agentscaler.core.estimators.concurrency.capacity import ceiling, max_workers_while_scaling, worker_cap
 from agentscaler.core.estimators.concurrency.proof import is_doubtful
 from agentscaler.core.estimators.memory.fit import fit
 from agentscaler.core.estimators.memory.leak import restorable_workers
-from agentscaler.core.estimators.slo.objectives import budget_burns
+from agentscaler.core.estimators.slo.error_budget import budget_burns
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode
@@ -89,7 +89,7 @@ def _maximum_workers(ctx: DecisionContext, work: Work) -> int:
     is_out_of_replicas = work.surge and ctx.current.replicas >= ctx.policy.replicas.max
     if is_out_of_replicas and not _may_wait_inside_agent(ctx):
         return ctx.policy.workers.max
-    return most_workers(ctx)
+    return max_workers_while_scaling(ctx)
 
 
 def _may_wait_inside_agent(ctx: DecisionContext) -> bool:

@@ -87,7 +87,11 @@ async def quiet(stage: Stage, replicas: int) -> None:
 def assert_held_by(stage: Stage, cause: str, size: int) -> None:
     """The latest decision keeps the replicas, names the cause, and is reproduced from its record."""
     record = from_json(stage.records.of(stage.namespace, "one")[-1])
-    assert (record.decision.settings.replicas, record.decision.kept[0].limit, record.held) == (size, cause, "")
+    assert (record.decision.settings.replicas, record.decision.binding_limits[0].limit, record.held) == (
+        size,
+        cause,
+        "",
+    )
     assert decide(*record.inputs()) == record.decision
 
 
@@ -128,12 +132,12 @@ async def test_scale_in_is_held_while_runs_per_pod_are_unknown(stage: Stage) -> 
     assert_held_by(stage, "unknown-pod-runs", size)
     tracked = stage.loop._scheduler.objects[stage.object()["metadata"]["uid"]]
     assert tracked.state is not None
-    tokens = tracked.state.cut_tokens
+    tokens = tracked.state.cut_budget_runs
     await stage.tick(3)
     assert stage.deployment()["spec"]["replicas"] == size
     assert stage.status().get("records") == records, "a held scale-in is not recorded as a change"
     assert stage.events() == events
-    assert tracked.state.cut_tokens >= tokens, "it uses none of the budget for interrupted runs"
+    assert tracked.state.cut_budget_runs >= tokens, "it uses none of the budget for interrupted runs"
 
 
 async def test_spec_replicas_is_applied_although_another_write_fails(

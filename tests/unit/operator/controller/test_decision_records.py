@@ -78,7 +78,7 @@ def test_unchanged_passes_are_not_retained_but_the_latest_is_shown() -> None:
 def test_new_cause_with_the_same_reason_is_retained() -> None:
     def held_by(cause: Cause) -> DecisionRecord:
         made, kept = record(), BindingLimit(SettingName.REPLICAS, cause.label, 2, cause.reason, cause.clause)
-        return replace(made, decision=replace(made.decision, settings=made.decision.current, kept=(kept,)))
+        return replace(made, decision=replace(made.decision, settings=made.decision.current, binding_limits=(kept,)))
 
     records = Records()
     causes = (Cause.UNKNOWN_DEMAND, Cause.UNKNOWN_DEMAND, Cause.UNKNOWN_BACKLOG)
@@ -178,10 +178,9 @@ def test_record_has_every_key_of_the_first_version() -> None:
 
 
 def test_legacy_keys_do_not_shadow_current_fields() -> None:
-    reported, own = (
-        to_json(record())["decision"]["memory"],
-        to_stored(TypeAdapter(ControllerState).dump_python(ControllerState(), mode="json")),
-    )
+    made = record()
+    reported = to_json(made)["decision"]["memory"]
+    own = to_stored(TypeAdapter(DecisionRecord).dump_python(made, mode="json")["memory"])
     blank = json.loads(legacy_keys._LEGACY_DEFAULTS)
     assert own.keys() & blank.keys() == {"learned", "capacity"}
     for part, computed in (("learned", set()), ("capacity", {"bottleneck", "latency_concurrency"})):

@@ -76,7 +76,7 @@ def test_concurrency_ceiling_is_shown_only_once_it_is_found() -> None:
 
 def test_status_says_how_pods_are_sized_and_what_to_set() -> None:
     def shown(*, counted: bool) -> dict[str, Any]:
-        state = ControllerState(settings=SETTINGS, manual_replicas=1, capacity=Capacity(counted=counted))
+        state = ControllerState(settings=SETTINGS, manual_replicas=1, capacity=Capacity(has_cohort_counters=counted))
         return build(inputs(before=state))["capacity"]
 
     assert shown(counted=True) == {"sizing": "Measured"}
@@ -147,7 +147,8 @@ def test_only_lasting_signal_problems_cause_a_write(health: Health) -> None:
 
 
 @pytest.mark.parametrize(
-    "order", [{"manual_replicas": 0}, {"manual_takes_precedence": True}, {"open_order": 1}, {"stopped": True}]
+    "order",
+    [{"manual_replicas": 0}, {"manual_takes_precedence": True}, {"pending_replica_request": 1}, {"stopped": True}],
 )
 def test_user_request_is_written_once_and_urgently(order: dict[str, Any]) -> None:
     old = build(inputs())

@@ -27,7 +27,7 @@ BURST = QUIET | {"in_flight": 30, "in_flight_max": 30}
 def quiet_service(**policy):
     """Return a service with one pod of 32 workers, whose open calls show a ceiling."""
     knee = Knee(runs=5, ceiling=5, levels=(CallLevel(5, 500, 450), CallLevel(12, 1150, 450)))
-    capacity = Capacity(counted=True, proven_concurrency=1.0, knee=knee)
+    capacity = Capacity(has_cohort_counters=True, proven_concurrency=1.0, knee=knee)
     loop = Loop(
         replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=5)),
         replace(TARGET, replicas=1, ready_replicas=1, memory_limit_bytes=8192 * MEBIBYTE),

@@ -19,7 +19,7 @@ DECISION = decide(REQUEST, LIVE, observe(), BEFORE, START)
 def test_an_applied_change_is_not_repeated():
     state = commit(BEFORE, DECISION, 8)
     assert [change.amount for change in state.changes] == [2]
-    assert not decide(REQUEST, replace(LIVE, replicas=8), observe(), state, START + 15).ordered
+    assert not decide(REQUEST, replace(LIVE, replicas=8), observe(), state, START + 15).is_count_requested
 
 
 def test_a_change_that_was_not_applied_uses_no_rate_and_is_decided_again():
@@ -31,4 +31,4 @@ def test_a_change_that_was_not_applied_uses_no_rate_and_is_decided_again():
 def test_an_announced_change_uses_its_rate_and_stays_open():
     state = announce(BEFORE, DECISION)
     assert state.changes == DECISION.state.changes
-    assert decide(REQUEST, LIVE, observe(), state, START + 15).ordered
+    assert decide(REQUEST, LIVE, observe(), state, START + 15).is_count_requested

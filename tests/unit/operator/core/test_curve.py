@@ -127,7 +127,9 @@ def test_points_show_the_slowdown_of_each_level():
 
 
 def counting():
-    return Loop(replace(POLICY, interval_seconds=15), state=ControllerState(capacity=Capacity(counted=True)))
+    return Loop(
+        replace(POLICY, interval_seconds=15), state=ControllerState(capacity=Capacity(has_cohort_counters=True))
+    )
 
 
 def report(loop, start, end):

@@ -54,7 +54,7 @@ def test_runs_that_outlive_the_grace_period_keep_their_pods() -> None:
     loop = settled()
     decision = loop.ticks(60, **work(12.0, 1200.0))
     assert decision.settings.replicas == 8
-    assert Reason.DRAINING in {step.reason for step in decision.steps if step.knob is SettingName.REPLICAS}
+    assert Reason.DRAINING in {step.reason for step in decision.steps if step.setting is SettingName.REPLICAS}
 
 
 @pytest.mark.full
@@ -90,10 +90,10 @@ def test_drain_budget_is_capped() -> None:
     loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=2, max=2)))
     for _ in range(200):
         loop.tick(seconds=60.0, **work(8.0, 20.0))
-    saved = loop.state.cut_tokens
+    saved = loop.state.cut_budget_runs
     for _ in range(600):
         loop.tick(seconds=60.0, **work(8.0, 20.0))
-    assert loop.state.cut_tokens <= saved + 1e-6
+    assert loop.state.cut_budget_runs <= saved + 1e-6
 
 
 def test_user_bounds_override_the_drain_budget() -> None:
@@ -118,5 +118,5 @@ def test_duration_histogram_determines_interrupted_runs() -> None:
 
 def test_negligible_load_keeps_no_pod() -> None:
     loop = settled()
-    loop.state = replace(loop.state, cut_tokens=1.0)
+    loop.state = replace(loop.state, cut_budget_runs=1.0)
     assert loop.ticks(60, **work(1e-310, 1200.0)).settings.replicas == WIDE.replicas.min

@@ -5,7 +5,12 @@ from math import log
 
 import pytest
 
-from agentscaler.core.estimators.concurrency.capacity import Known, Source, known, lowest_ceiling
+from agentscaler.core.estimators.concurrency.capacity import (
+    Source,
+    SourcedRuns,
+    lowest_ceiling,
+    trusted_runs_with_source,
+)
 from agentscaler.core.estimators.concurrency.fullness import FIRST_HOLD_SECONDS
 from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.observation import Health
@@ -27,7 +32,7 @@ def loop(proven=32.0, replicas=4, **capacity):
     target = replace(
         TARGET, replicas=replicas, ready_replicas=replicas, grace_seconds=600, cpu_limit_cores=0.5, image="agent:1"
     )
-    learned = Capacity("agent:1", proven, counted=True, **capacity)
+    learned = Capacity("agent:1", proven, has_cohort_counters=True, **capacity)
     return Loop(policy, target, ControllerState(Settings(replicas, 64), capacity=learned))
 
 
@@ -234,7 +239,9 @@ def test_a_new_image_is_assumed_to_serve_one_step_less_and_the_scout_tries_the_o
     for image in ("agent:2", "agent:3"):
         world.target = replace(world.target, image=image)
         decision = hold(world, 4, runs=20)
-        assert known(decision.state.capacity, world.policy.workers, 64) == Known(32, Source.ASSUMED)
+        assert trusted_runs_with_source(decision.state.capacity, world.policy.workers, 64) == SourcedRuns(
+            32, Source.ASSUMED
+        )
         assert decision.trial_runs >= 48
 
 
@@ -350,17 +357,17 @@ def test_the_workers_of_a_surge_at_the_maximum_replicas_leave_with_it():
 @pytest.mark.parametrize(
     ("capacity", "policy", "expected"),
     [
-        (Capacity(), WorkerPolicy(), Known(8, Source.ASSUMED)),
-        (Capacity(), WorkerPolicy(initial=20), Known(20, Source.TOLD)),
-        (Capacity(), WorkerPolicy(max=4), Known(4, Source.TOLD)),
-        (Capacity(), WorkerPolicy(Mode.OFF), Known(12, Source.TOLD)),
-        (Capacity(proven_concurrency=24), WorkerPolicy(initial=20), Known(24, Source.PROOF)),
-        (Capacity(proven_concurrency=128), WorkerPolicy(max=250), Known(64, Source.PROOF)),
-        (Capacity(proven_concurrency=128), WorkerPolicy(max=1000), Known(1000, Source.PROOF)),
-        (Capacity(ceiling=4), WorkerPolicy(initial=20), Known(4, Source.CURVE)),
-        (Capacity(ceiling=4), WorkerPolicy(min=6), Known(6, Source.TOLD)),
-        (Capacity(ceiling=12, accepted=Sample(0.0, 10.0)), WorkerPolicy(), Known(10, Source.REFUSALS)),
+        (Capacity(), WorkerPolicy(), SourcedRuns(8, Source.ASSUMED)),
+        (Capacity(), WorkerPolicy(initial=20), SourcedRuns(20, Source.TOLD)),
+        (Capacity(), WorkerPolicy(max=4), SourcedRuns(4, Source.TOLD)),
+        (Capacity(), WorkerPolicy(Mode.OFF), SourcedRuns(12, Source.TOLD)),
+        (Capacity(proven_concurrency=24), WorkerPolicy(initial=20), SourcedRuns(24, Source.PROOF)),
+        (Capacity(proven_concurrency=128), WorkerPolicy(max=250), SourcedRuns(64, Source.PROOF)),
+        (Capacity(proven_concurrency=128), WorkerPolicy(max=1000), SourcedRuns(1000, Source.PROOF)),
+        (Capacity(ceiling=4), WorkerPolicy(initial=20), SourcedRuns(4, Source.CURVE)),
+        (Capacity(ceiling=4), WorkerPolicy(min=6), SourcedRuns(6, Source.TOLD)),
+        (Capacity(ceiling=12, accepted=Sample(0.0, 10.0)), WorkerPolicy(), SourcedRuns(10, Source.REFUSALS)),
     ],
 )
 def test_the_trusted_runs_name_their_source(capacity, policy, expected):
-    assert known(capacity, policy, applied_workers=12) == expected
+    assert trusted_runs_with_source(capacity, policy, applied_workers=12) == expected

@@ -67,7 +67,7 @@ def test_first_summary_names_unset_values_and_its_cause_once() -> None:
 )
 def test_need_agrees_with_its_numbers(running: float, queued: float, start: str, end: str) -> None:
     steps = Loop().tick(in_flight=running, queue_depth=queued).steps
-    (message,) = [step.message for step in steps if (step.rule, step.knob) == ("plan", "replicas")]
+    (message,) = [step.message for step in steps if (step.rule, step.setting) == ("plan", "replicas")]
     assert message.startswith(start)
     assert message.endswith(end)
 

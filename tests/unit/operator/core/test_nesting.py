@@ -13,7 +13,7 @@ BASE, LIMIT, WORKERS = 100e6, 1000e6, 4
 
 
 def extra_runs(
-    run_bytes: float, passes: int = 24, most_workers: float = PodLimit.most_workers, accepted: int = 0, **bounds: int
+    run_bytes: float, passes: int = 24, max_workers: float = PodLimit.max_workers, accepted: int = 0, **bounds: int
 ) -> int | None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=Mode.OFF, **{"initial": WORKERS, **bounds}))
     target = replace(TARGET, replicas=1, ready_replicas=1, memory_limit_bytes=int(LIMIT))
@@ -22,7 +22,7 @@ def extra_runs(
         runs = WORKERS - number % 3
         held = BASE + runs * run_bytes
         world.target = target
-        world.state = replace(world.state, pod_limit=PodLimit(most_workers, cut_at=world.now))
+        world.state = replace(world.state, pod_limit=PodLimit(max_workers, cut_at=world.now))
         signals = {"in_flight": runs, "in_flight_max": runs, "memory_max_bytes": held, "memory_mean_bytes": held}
         decision = world.tick(seconds=15, worker_limit=WORKERS, accepted_concurrency=accepted, **signals)
     return decision.extra_runs
@@ -42,7 +42,7 @@ def test_an_agent_with_a_maximum_of_one_worker_gets_no_extra_run():
 
 
 def test_extra_runs_respect_the_cap_from_oom_kills():
-    assert extra_runs(10e6, most_workers=WORKERS) == 0
+    assert extra_runs(10e6, max_workers=WORKERS) == 0
 
 
 def test_an_agent_that_refuses_runs_gets_no_extra_run_above_its_limit():

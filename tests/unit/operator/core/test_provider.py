@@ -110,5 +110,5 @@ def test_no_pod_is_added_for_runs_that_wait_for_the_provider(cause, reason):
     before = loop.ticks(120, **busy(20, upstream_call_rate=10.0)).settings.replicas
     queue = busy(20, upstream_call_rate=10.0, queue_depth=200.0, provider_wait_ratio=0.5)
     held = loop.ticks(60, **queue, **cause)
-    assert (held.settings.replicas, held.kept[0].reason) == (before, reason)
+    assert (held.settings.replicas, held.binding_limits[0].reason) == (before, reason)
     assert loop.ticks(5, **queue).settings.replicas > before, "a backlog is load once the provider has recovered"

@@ -231,7 +231,7 @@ def test_workers_in_a_variable_change_only_when_a_restart_is_due() -> None:
     loop.state = replace(loop.state, settings=Settings(2, workers=4))
     held = loop.ticks(119, **BUSY)
     assert held.settings.workers == 4
-    assert "restart-interval" in {each.limit for each in held.kept}
+    assert "restart-interval" in {each.limit for each in held.binding_limits}
     assert workers(loop.tick(**BUSY)) > 4
 
 
@@ -271,7 +271,7 @@ def test_gauge_without_a_counter_removes_busy_pods_only_if_they_finish(
 
 def test_gauge_without_a_counter_earns_no_budget_for_interrupted_jobs() -> None:
     decision = run(gauged(), gauge(3, 1), 200)
-    assert (decision.settings.replicas, decision.state.cut_tokens) == (3, 0.0)
+    assert (decision.settings.replicas, decision.state.cut_budget_runs) == (3, 0.0)
 
 
 @dataclass

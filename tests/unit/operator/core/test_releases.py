@@ -34,18 +34,18 @@ def test_only_the_changes_of_the_user_are_a_new_version():
     ],
 )
 def test_state_without_a_version_is_tested_again_only_after_a_change(change, cap, is_paused):
-    capacity = Capacity(image="agent:1", counted=True, pause=Sample(START, 6 * HOUR))
+    capacity = Capacity(image="agent:1", has_cohort_counters=True, pause=Sample(START, 6 * HOUR))
     world = Loop(target=FIRST, state=ControllerState(pod_limit=PodLimit(4, cut_at=START), capacity=capacity))
     world.tick(request_rate_60=0)
     world.target = replace(world.target, **change)
     state = world.ticks(10, seconds=60, request_rate_60=0).state
-    assert (state.pod_limit.most_workers, bool(state.capacity.pause)) == (pytest.approx(cap), is_paused)
+    assert (state.pod_limit.max_workers, bool(state.capacity.pause)) == (pytest.approx(cap), is_paused)
 
 
 def test_a_kill_of_the_new_version_ends_the_rise_of_the_cap():
     limit = PodLimit(4, cut_at=START - 100, version="another")
     world = Loop(target=replace(FIRST, pods=(Pod("a", 0, 1, killed_at=START),)), state=ControllerState(pod_limit=limit))
-    assert world.ticks(10, seconds=60, request_rate_60=0).state.pod_limit.most_workers < 4
+    assert world.ticks(10, seconds=60, request_rate_60=0).state.pod_limit.max_workers < 4
 
 
 @pytest.mark.full

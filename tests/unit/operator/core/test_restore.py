@@ -30,7 +30,7 @@ def history(until: float, *, busy_seconds: float, quiet_seconds: float) -> tuple
 
 
 def restarted(loop: Loop, past: tuple[Observation, ...], applied: Settings | None) -> None:
-    kept = replace(loop.state, needs=(), known_since=None)
+    kept = replace(loop.state, replica_history=(), known_since=None)
     loop.state = restore(loop.policy, loop.target, past, kept, applied=applied)
 
 

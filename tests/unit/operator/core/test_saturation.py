@@ -124,7 +124,7 @@ def test_a_healthy_service_is_never_planned_for_much_more_than_it_has_served():
     assert service.last.settings.replicas == 1
     assert ceilings(service) == {None}
     for _, each in service.decisions:
-        assert each.work.lasting <= each.settings.replicas * (1.5 * each.state.capacity.proven_concurrency + 2.5)
+        assert each.work.sustained_load <= each.settings.replicas * (1.5 * each.state.capacity.proven_concurrency + 2.5)
 
 
 def test_a_service_that_keeps_up_when_it_is_adopted_keeps_its_pods():
@@ -204,7 +204,7 @@ def test_learning_continues_after_the_clock_moved_backwards():
 def test_an_agent_without_the_counters_is_not_overloaded(seed):
     service = steady(replace(POOL, counts_cohorts=False), 4, pods=7, seed=seed).run(1200)
     assert service.figures().failed_percent <= 0.1
-    assert any(each.limit == "unmeasured" for _, decision in service.decisions for each in decision.kept)
+    assert any(each.limit == "unmeasured" for _, decision in service.decisions for each in decision.binding_limits)
 
 
 def test_initial_workers_declare_the_capacity_of_an_agent_without_the_counters():

@@ -194,7 +194,7 @@ def test_decision_records_whether_the_user_requested_the_count() -> None:
     """A user's request removes pods even if their runs are unknown. An automatic scale-in does not."""
     loop = loaded()
     loop.ticks(200)
-    assert not any(each.ordered for each in loop.decisions)
+    assert not any(each.is_count_requested for each in loop.decisions)
     loop.policy = replace(POLICY, replicas=replace(POLICY.replicas, manual=7))
-    assert loop.tick().ordered
-    assert not loop.tick().ordered
+    assert loop.tick().is_count_requested
+    assert not loop.tick().is_count_requested

@@ -229,7 +229,7 @@ def test_no_policy_blocks_the_first_pod():
 
 def test_what_was_learned_survives_a_week_of_sleep_and_sizes_the_wake():
     loop = awake()
-    loop.state = replace(loop.state, capacity=Capacity(ceiling=6, proven_concurrency=6.0, counted=True))
+    loop.state = replace(loop.state, capacity=Capacity(ceiling=6, proven_concurrency=6.0, has_cohort_counters=True))
     loop.ticks(100, **BUSY, worker_limit=8.0, idle_time=0.0)
     assert loop.ticks(100, **UNUSED).settings.replicas == 0
     before = loop.state

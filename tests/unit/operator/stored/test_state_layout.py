@@ -11,8 +11,8 @@ STATE = asdict(ControllerState(startup=Startup(41.0, 7.0), footprint=Footprint(r
 
 
 def test_three_parts_are_stored_under_learned():
-    stored, moved = to_stored(STATE), {"startup", "footprint", "lateness", "manual_takes_precedence"}
-    assert set(stored) == {each.name for each in fields(ControllerState)} - moved | {"learned", "manual_is_law"}
+    stored, moved = to_stored(STATE), {"startup", "footprint", "lateness"}
+    assert set(stored) == {each.name for each in fields(ControllerState)} - moved | {"learned"}
     assert stored["learned"] == {
         "start_up_seconds": 41.0,
         "start_up_seen_at": 7.0,

@@ -52,7 +52,7 @@ def test_learned_values_of_a_running_service_are_migrated() -> None:
     assert now.startup.seconds == old["learned"]["start_up_seconds"]
     assert asdict(now.footprint.moments) == pytest.approx(old["learned"]["memory"])
     assert now.lateness == Lateness(**old["learned"]["lateness"])
-    assert (now.ended.runs, now.cut_tokens) == (old["ended"]["runs"], old["cut_tokens"])
+    assert (now.ended.runs, now.cut_budget_runs) == (old["ended"]["runs"], old["cut_tokens"])
 
 
 def test_results_of_capacity_trials_are_migrated() -> None:
@@ -76,7 +76,7 @@ def test_last_minutes_of_a_version_3_record_are_migrated() -> None:
     third = {"last_minutes": last | {"peaks": work}, "cache_changed_at": START - 99}
     memory = from_json(plain | {"memory_version": 3, "memory": third}).state
     assert [(each.running, each.surge) for each in memory.work] == [(9.0, True), (4.0, False)]
-    assert (len(memory.peaks), memory.grown, memory.tuned_at) == (2, Sample(START, 7.0), START - 5)
+    assert (len(memory.slot_history), memory.grown, memory.tuned_at) == (2, Sample(START, 7.0), START - 5)
 
 
 def test_first_version_can_read_the_current_format() -> None:
@@ -112,7 +112,7 @@ def test_migration_steps_move_values_and_keep_the_rest() -> None:
     assert state_versions.current({"worker_cap": 3, "learned": "x"}, "x", steps)["worker_cap"] == 3
 
 
-LEARNED = stored_state.encode(ControllerState(changes=(Change(START, 3), Change(START, 4)), cut_tokens=7.0))
+LEARNED = stored_state.encode(ControllerState(changes=(Change(START, 3), Change(START, 4)), cut_budget_runs=7.0))
 
 
 @pytest.mark.parametrize(

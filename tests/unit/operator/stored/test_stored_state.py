@@ -14,11 +14,13 @@ from tests.support.core.worlds import START, Loop
 def test_state_round_trips_without_transient_fields() -> None:
     loop = Loop(now=START - 5)
     loop.tick()
-    memory = replace(loop.state, changes=(Change(START, 3),), cut_tokens=7.0)
+    memory = replace(loop.state, changes=(Change(START, 3),), cut_budget_runs=7.0)
     back = stored_state.decode(json.loads(json.dumps(stored_state.encode(memory))))
     assert memory.work
-    assert memory.peaks
-    assert back == replace(memory, needs=(), known_since=None, work=(), peaks=(), called_at=0.0, climb=NO_CLIMB)
+    assert memory.slot_history
+    assert back == replace(
+        memory, replica_history=(), known_since=None, work=(), slot_history=(), called_at=0.0, climb=NO_CLIMB
+    )
 
 
 def test_long_change_history_is_merged_and_keeps_its_total() -> None:

@@ -8,7 +8,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.concurrency import bottleneck
-from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, most_workers, worker_cap
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, max_workers_while_scaling, worker_cap
 from agentscaler.core.estimators.demand.routing import reached_replicas
 from agentscaler.core.estimators.own_metrics import steps
 from agentscaler.core.estimators.startup import is_rollout_stalled
@@ -62,9 +62,9 @@ def total_concurrency(ctx: DecisionContext) -> Iterator[Limit]:
         return
     workers = bottleneck.worker_share(ctx)
     if workers is not None:
-        yield Limit(_cause_of_worker_share(backlog), min=workers, max=workers, knob=SettingName.WORKERS)
+        yield Limit(_cause_of_worker_share(backlog), min=workers, max=workers, setting=SettingName.WORKERS)
     elif backlog.is_shared:
-        yield Limit(Cause.SHARED_BOTTLENECK, max=ctx.current.workers, knob=SettingName.WORKERS)
+        yield Limit(Cause.SHARED_BOTTLENECK, max=ctx.current.workers, setting=SettingName.WORKERS)
 
 
 def _cause_of_worker_share(backlog: Backlog) -> Cause:
@@ -79,10 +79,10 @@ def saturation(ctx: DecisionContext) -> Iterator[Limit]:
     The cap applies even while runs time out.
     """
     policy = ctx.policy
-    usual_maximum = most_workers(ctx)
+    usual_maximum = max_workers_while_scaling(ctx)
     can_add_pods = ctx.current.replicas < policy.replicas.max
     if can_add_pods and usual_maximum < policy.workers.max:
-        yield Limit(Cause.MAXIMUM, max=usual_maximum, knob=SettingName.WORKERS)
+        yield Limit(Cause.MAXIMUM, max=usual_maximum, setting=SettingName.WORKERS)
 
     if policy.workers.mode is Mode.OFF:
         return
@@ -90,4 +90,4 @@ def saturation(ctx: DecisionContext) -> Iterator[Limit]:
     if cap is not None:
         ceiling = lowest_ceiling(ctx.state.capacity)
         numbers = {"ceiling": ceiling.runs if ceiling else cap}
-        yield Limit(Cause.CEILING, max=cap, knob=SettingName.WORKERS, numbers=numbers)
+        yield Limit(Cause.CEILING, max=cap, setting=SettingName.WORKERS, numbers=numbers)

@@ -12,8 +12,8 @@ from agentscaler.core.constraints.limits import Limit, no_reduction
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.demand import queue
 from agentscaler.core.estimators.slo import experiment
-from agentscaler.core.estimators.slo.objectives import budget_burns
-from agentscaler.core.estimators.startup import is_rollout_stalled, late_pod
+from agentscaler.core.estimators.slo.error_budget import budget_burns
+from agentscaler.core.estimators.startup import blocking_pod, is_rollout_stalled
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.settings import SettingName
 
@@ -48,10 +48,10 @@ def _outage_limits(ctx: DecisionContext, replicas_before_outage: int) -> Iterato
         minimum = min(replicas_before_outage, current)
     yield Limit(cause, min=minimum)
 
-    more_pods_help = provider.most_calls_succeed(ctx) and not provider.runs_wait(ctx)
+    more_pods_help = provider.most_calls_succeed(ctx) and not provider.gates_hold_runs(ctx)
     growth = DEGRADED_GROWTH if more_pods_help else 1
     yield Limit(cause, max=max(replicas_before_outage * growth, current), reported=True)
-    yield Limit(cause, max=ctx.current.workers, knob=SettingName.WORKERS)
+    yield Limit(cause, max=ctx.current.workers, setting=SettingName.WORKERS)
 
 
 def missing_data(ctx: DecisionContext) -> Iterator[Limit]:
@@ -89,7 +89,7 @@ def missing_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Block scale-out while requested pods fail to become ready."""
     if ctx.target.old_ready_replicas:
         return  # In a rollout, the old, working ReplicaSet receives most of the additional replicas.
-    pod = late_pod(ctx)
+    pod = blocking_pod(ctx)
     if pod:
         numbers = {"problem": pod.problem, "kind": pod.problem_kind}
         yield Limit(Cause.MISSING_PODS, max=ctx.current.replicas, numbers=numbers, reported=True)

@@ -40,12 +40,12 @@ def _workers_that_fit(ctx: DecisionContext) -> Iterator[Limit]:
     if not estimates:
         return
     runs_that_fit = min(estimates)
-    is_capped_by_kills = runs_that_fit >= int(ctx.state.pod_limit.most_workers)
+    is_capped_by_kills = runs_that_fit >= int(ctx.state.pod_limit.max_workers)
     cause = Cause.KILLS if is_capped_by_kills else Cause.MEMORY
     minimum = max(ctx.policy.workers.min, 1)
-    yield Limit(cause, max=runs_that_fit, knob=SettingName.WORKERS, numbers={"runs": max(runs_that_fit, minimum)})
+    yield Limit(cause, max=runs_that_fit, setting=SettingName.WORKERS, numbers={"runs": max(runs_that_fit, minimum)})
     # The user's bounds would restore the minimum too, but this limit tells the user that it does not fit.
-    yield Limit(Cause.LEAST_WORKERS, min=minimum, knob=SettingName.WORKERS, reported=True)
+    yield Limit(Cause.LEAST_WORKERS, min=minimum, setting=SettingName.WORKERS, reported=True)
 
 
 def _limits_above_objective(ctx: DecisionContext, excess_bytes: float) -> Iterator[Limit]:
@@ -54,8 +54,8 @@ def _limits_above_objective(ctx: DecisionContext, excess_bytes: float) -> Iterat
         workers = ctx.current.workers
         if workers:  # Workers that a leak has cost may still return.
             workers = max(workers, restorable_workers(ctx))
-        yield Limit(Cause.MEMORY_PRESSURE, max=workers, knob=SettingName.WORKERS)
+        yield Limit(Cause.MEMORY_PRESSURE, max=workers, setting=SettingName.WORKERS)
     cache_bytes = ctx.value(SignalName.CACHE_BYTES)
     if cache_bytes is not None and not ctx.policy.cache.in_sidecar:
         smaller_size = whole_size(max(int(cache_bytes - excess_bytes), 0))
-        yield Limit(Cause.MEMORY_PRESSURE, max=smaller_size, knob=SettingName.CACHE)
+        yield Limit(Cause.MEMORY_PRESSURE, max=smaller_size, setting=SettingName.CACHE)

@@ -37,11 +37,11 @@ def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Limit]:
         return
     other_limits = (limit for guard in GUARDS if guard is not leave_burst_for_new_pods for limit in guard(ctx))
     allowed_replicas = min(
-        limit.max for limit in other_limits if limit.knob is SettingName.REPLICAS and limit.max is not None
+        limit.max for limit in other_limits if limit.setting is SettingName.REPLICAS and limit.max is not None
     )
     if allowed_replicas > ctx.serving_pods:
         runs_per_allowed_pod = ceil(work.load / allowed_replicas)
-        yield Limit(Cause.NEW_PODS, max=max(workers, runs_per_allowed_pod), knob=SettingName.WORKERS)
+        yield Limit(Cause.NEW_PODS, max=max(workers, runs_per_allowed_pod), setting=SettingName.WORKERS)
 
 
 GUARDS: tuple[Guard, ...] = (

@@ -29,7 +29,7 @@ def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
     if not interrupted_runs_per_pod:
         return
     current = ctx.current.replicas
-    affordable_busy_pods = int(min(ctx.state.cut_tokens / interrupted_runs_per_pod, current))
+    affordable_busy_pods = int(min(ctx.state.cut_budget_runs / interrupted_runs_per_pod, current))
     minimum = current - idle_pods(ctx) - affordable_busy_pods
     if is_share_measured(ctx):
         risk = f"would interrupt {rounded(interrupted_runs_per_pod)} run(s) on average"
@@ -52,7 +52,7 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
         return
 
     started_replicas = min(ctx.current.replicas, _started_replicas(ctx))
-    busy_pods = queue.busy_workers(ctx)
+    busy_pods = queue.max_busy_pods(ctx)
     if busy_pods is not None:
         yield Limit(Cause.BUSY_WORKERS, min=min(started_replicas, busy_pods), reported=True)
     elif follows_queue_alone and jobs != 0 and not queue.finishes_jobs(ctx):
@@ -65,7 +65,7 @@ def state_in_memory(ctx: DecisionContext) -> Iterator[Limit]:
     if not ctx.policy.state_in_memory:
         return
     minimum = ctx.current.replicas
-    requested_replicas = ctx.state.open_order
+    requested_replicas = ctx.state.pending_replica_request
     if requested_replicas is not None:
         minimum = min(minimum, requested_replicas)
     yield Limit(Cause.STATE, min=minimum)

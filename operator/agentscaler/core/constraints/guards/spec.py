@@ -35,7 +35,9 @@ def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
     if ctx.policy.paused_scale_out:
         for setting in _BOUNDED_SETTINGS:
             is_reported = setting is not SettingName.CACHE
-            yield Limit(Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, setting), knob=setting, reported=is_reported)
+            yield Limit(
+                Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, setting), setting=setting, reported=is_reported
+            )
 
 
 def restart_interval(ctx: DecisionContext) -> Iterator[Limit]:
@@ -43,7 +45,7 @@ def restart_interval(ctx: DecisionContext) -> Iterator[Limit]:
     next_restart_at = ctx.target.restart_due_at
     if next_restart_at is not None and ctx.now < next_restart_at:
         workers = ctx.current.workers
-        yield Limit(Cause.RESTART_INTERVAL, min=workers, max=workers, knob=SettingName.WORKERS)
+        yield Limit(Cause.RESTART_INTERVAL, min=workers, max=workers, setting=SettingName.WORKERS)
 
 
 def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
@@ -52,7 +54,7 @@ def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
         return
     for setting in _BOUNDED_SETTINGS:
         value = size_of(ctx.current, setting)
-        yield Limit(Cause.PAUSED, min=value, max=value, knob=setting)
+        yield Limit(Cause.PAUSED, min=value, max=value, setting=setting)
 
 
 def reachability(ctx: DecisionContext) -> Iterator[Limit]:
@@ -66,7 +68,7 @@ def reachability(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.HELD_REQUEST, min=1)
     elif sleep.obstacle(ctx):
         yield Limit(Cause.CANNOT_SLEEP, min=1)
-    elif not sleep.is_covered(ctx):
+    elif not sleep.standby_can_take_over(ctx):
         yield Limit(Cause.NO_STANDBY, min=1)
 
 
@@ -88,8 +90,8 @@ def bounds(ctx: DecisionContext) -> Iterator[Limit]:
     ranges = {SettingName.WORKERS: ctx.policy.workers, SettingName.CACHE: ctx.policy.cache.max_bytes}
     for setting, allowed_range in ranges.items():
         if allowed_range is not None:
-            yield Limit(Cause.MINIMUM, min=allowed_range.min, knob=setting)
-            yield Limit(Cause.MAXIMUM, max=allowed_range.max, knob=setting)
+            yield Limit(Cause.MINIMUM, min=allowed_range.min, setting=setting)
+            yield Limit(Cause.MAXIMUM, max=allowed_range.max, setting=setting)
 
 
 def _replica_bounds(ctx: DecisionContext) -> Iterator[Limit]:

@@ -66,7 +66,7 @@ def replica_cap(ctx: DecisionContext) -> int | None:
 def _cap_while_measuring(ctx: DecisionContext, work: Work, backlog: Backlog, admitted_per_pod: float) -> int:
     """Allow one step above the pods that the arrivals usually need, or the pods that admit all runs."""
     usual_need = max(_usual_load(ctx, work, backlog) / trusted_runs(ctx), backlog.usual_pods)
-    pods = max(POD_STEP * usual_need, work.ahead / admitted_per_pod, work.load / admitted_per_pod)
+    pods = max(POD_STEP * usual_need, work.forecast_load / admitted_per_pod, work.load / admitted_per_pod)
     return max(ceil(pods), ctx.current.replicas)
 
 

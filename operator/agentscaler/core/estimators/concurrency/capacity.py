@@ -32,7 +32,7 @@ from agentscaler.core.model.values import last_result
 DEFAULT_WORKERS = 8
 """The runs that a pod is assumed to serve at once if neither the user nor the agent says otherwise. A higher number
 would overload more agents with a small pool at first, and a lower one would give other agents more needless pods."""
-STEP = 1.5
+EXPLORATION_STEP = 1.5
 """The factor from a trusted concurrency to the next one to try. A larger step would find the capacity sooner, but runs
 would be slower by up to this factor whenever it exceeds a ceiling."""
 EXTRA_RUNS = 2
@@ -63,7 +63,7 @@ class Source(StrEnum):
     """Further runs would delay too many readiness probes. See `fullness`."""
 
 
-class Known(NamedTuple):
+class SourcedRuns(NamedTuple):
     """A number of runs per pod, and its source."""
 
     runs: int
@@ -82,11 +82,11 @@ class Ceiling(NamedTuple):
 
 def trusted_runs(ctx: DecisionContext) -> int:
     """Return the runs that a pod is planned for."""
-    return known(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers).runs
+    return trusted_runs_with_source(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers).runs
 
 
 @last_result
-def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Known:
+def trusted_runs_with_source(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> SourcedRuns:
     """Return the trusted runs with their source. The user's bounds for workers override the evidence."""
     proven = ceil(capacity.proven_concurrency)
     if proven >= LEVELS[-1]:
@@ -98,7 +98,9 @@ def known(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> Kno
     return _within_policy(by_evidence, policy)
 
 
-def _lower_bounds(capacity: Capacity, policy: WorkerPolicy, applied_workers: int, proven: int) -> tuple[Known, ...]:
+def _lower_bounds(
+    capacity: Capacity, policy: WorkerPolicy, applied_workers: int, proven: int
+) -> tuple[SourcedRuns, ...]:
     """Return the runs that a pod can serve at least, according to each source. A source without evidence gives 0."""
     told = policy.initial or (0 if policy.mode is Mode.AUTO else applied_workers)
     assumed = capacity.assumed_concurrency or (0 if told else _default_runs(capacity, proven))
@@ -109,13 +111,13 @@ def _lower_bounds(capacity: Capacity, policy: WorkerPolicy, applied_workers: int
     shown_by_calls = min(capacity.knee.runs, allowed_by_run_times)
 
     return (
-        Known(int(shown_by_calls), Source.CALLS),
-        Known(proven, Source.PROOF),
-        Known(told, Source.TOLD),
-        Known(ceil(assumed), Source.ASSUMED),
+        SourcedRuns(int(shown_by_calls), Source.CALLS),
+        SourcedRuns(proven, Source.PROOF),
+        SourcedRuns(told, Source.TOLD),
+        SourcedRuns(ceil(assumed), Source.ASSUMED),
         # A ceiling is a lower bound too, because a pod serves all runs up to it at full speed.
-        Known(capacity.ceiling or 0, Source.CURVE),
-        Known(capacity.knee.ceiling or 0, Source.CALLS),
+        SourcedRuns(capacity.ceiling or 0, Source.CURVE),
+        SourcedRuns(capacity.knee.ceiling or 0, Source.CALLS),
     )
 
 
@@ -125,17 +127,17 @@ def _default_runs(capacity: Capacity, proven: int) -> float:
     return min(proven + chance * (DEFAULT_WORKERS - proven), DEFAULT_WORKERS)
 
 
-def _upper_bounds(capacity: Capacity, proven: int) -> list[Known]:
+def _upper_bounds(capacity: Capacity, proven: int) -> list[SourcedRuns]:
     """Return the ceilings, including those that are only suspected."""
-    bounds = [Known(found.runs, found.source) for found in ceilings(capacity)]
+    bounds = [SourcedRuns(found.runs, found.source) for found in ceilings(capacity)]
     if not capacity.ceiling:
-        bounds += [Known(runs, Source.CURVE) for runs in suspected_ceilings(capacity)]
+        bounds += [SourcedRuns(runs, Source.CURVE) for runs in suspected_ceilings(capacity)]
     if capacity.knee.is_suspected:
-        bounds.append(Known(max(capacity.knee.runs, proven), Source.CALLS))
+        bounds.append(SourcedRuns(max(capacity.knee.runs, proven), Source.CALLS))
     return bounds
 
 
-def _within_policy(by_evidence: Known, policy: WorkerPolicy) -> Known:
+def _within_policy(by_evidence: SourcedRuns, policy: WorkerPolicy) -> SourcedRuns:
     """Clamp the runs to the bounds for workers. If a bound that the user has set applies, it becomes the source."""
     capped_runs = min(by_evidence.runs, policy.usual_max) if policy.mode is Mode.AUTO else by_evidence.runs
     runs = max(capped_runs, policy.min, 1)
@@ -143,8 +145,8 @@ def _within_policy(by_evidence: Known, policy: WorkerPolicy) -> Known:
     has_default_maximum = policy.usual_max < policy.max
     is_capped_by_default = by_evidence.runs >= runs and has_default_maximum
     if runs == by_evidence.runs or is_capped_by_default:
-        return Known(runs, by_evidence.source)
-    return Known(runs, Source.TOLD)
+        return SourcedRuns(runs, by_evidence.source)
+    return SourcedRuns(runs, Source.TOLD)
 
 
 def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
@@ -176,7 +178,7 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
 
     if capacity.ceiling:
         # Runs above the ceiling keep testing it, but only if the pods count them.
-        admitted = capacity.ceiling if capacity.counted is False else _one_step_above(capacity.ceiling)
+        admitted = capacity.ceiling if capacity.has_cohort_counters is False else _one_step_above(capacity.ceiling)
         yield Ceiling(capacity.ceiling, admitted, Source.CURVE)
 
 
@@ -188,7 +190,7 @@ def _ceiling_for_utilization(full_at: float, source: Source) -> Ceiling:
 
 def _one_step_above(runs: float) -> int:
     """Return the runs that a pod admits in order to test a ceiling."""
-    return ceil(STEP * runs) + 1
+    return ceil(EXPLORATION_STEP * runs) + 1
 
 
 def suspected_ceilings(capacity: Capacity) -> list[int]:
@@ -219,7 +221,7 @@ def worker_cap(ctx: DecisionContext) -> int | None:
     return min((found.admitted for found in ceilings(ctx.state.capacity) if found.admitted), default=None)
 
 
-def most_workers(ctx: DecisionContext) -> int:
+def max_workers_while_scaling(ctx: DecisionContext) -> int:
     """Return the maximum workers while pods can still be added: the usual maximum, or more during a burst."""
     policy = ctx.policy.workers
     capacity = ctx.state.capacity

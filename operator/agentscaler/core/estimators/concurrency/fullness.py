@@ -23,7 +23,7 @@ from __future__ import annotations
 from math import sqrt
 from statistics import fmean
 
-from agentscaler.core.estimators.startup import late_pod
+from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.state import Capacity, Sample, Utilization
@@ -69,7 +69,7 @@ def _queues_overflow_without_remedy(ctx: DecisionContext) -> bool:
     """Return whether the gates reject runs or queue them for over a minute, and no pod can be added."""
     runs_per_minute = ctx.amount(SignalName.REQUEST_RATE_60) * RATE_SECONDS
     is_queue_long = ctx.amount(SignalName.QUEUE_DEPTH) > max(runs_per_minute, ctx.amount(SignalName.IN_FLIGHT))
-    cannot_add_pods = ctx.target.ready_replicas >= ctx.policy.replicas.max or late_pod(ctx) is not None
+    cannot_add_pods = ctx.target.ready_replicas >= ctx.policy.replicas.max or blocking_pod(ctx) is not None
     return cannot_add_pods and (is_queue_long or ctx.amount(SignalName.REJECTED_RATE) > 0)
 
 

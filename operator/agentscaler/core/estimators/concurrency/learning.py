@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.concurrency import cohorts, curve, fullness, knee, proof
-from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, STEP, is_paused, trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, EXPLORATION_STEP, is_paused, trusted_runs
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
@@ -59,7 +59,7 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
     counts_cohorts = ctx.observation.counts_cohorts
     if counts_cohorts is not None:
         horizon_seconds = cohorts.horizon(ctx) if counts_cohorts else None
-        capacity = replace(capacity, counted=counts_cohorts, horizon_seconds=horizon_seconds)
+        capacity = replace(capacity, has_cohort_counters=counts_cohorts, horizon_seconds=horizon_seconds)
 
     capacity = _with_open_calls(ctx, capacity)
     if _runs_fail_unusually(ctx) and not is_paused(capacity, ctx.now):
@@ -105,11 +105,11 @@ def _for_current_version(ctx: DecisionContext) -> Capacity:
 
 def _for_new_version(ctx: DecisionContext, old: Capacity, mixed_until: float) -> Capacity:
     """Drop the evidence, keep the ceilings until they are tested again, and assume one step less than was proven."""
-    if old.counted is False:
+    if old.has_cohort_counters is False:
         # These pods count no cohorts, so nothing could remove the ceiling later, or prove the concurrency again.
         return replace(old, curve=Curve(), ceiling=None)
 
-    assumed = max(old.proven_concurrency / STEP, old.assumed_concurrency or 0.0)
+    assumed = max(old.proven_concurrency / EXPLORATION_STEP, old.assumed_concurrency or 0.0)
     has_learned_before = old.curve.points or old.knee.levels or old.mixed_until
     return replace(
         old,
@@ -119,7 +119,7 @@ def _for_new_version(ctx: DecisionContext, old: Capacity, mixed_until: float) ->
         mixed_until=mixed_until if has_learned_before else 0.0,
         curve=Curve(),
         long_curve=Curve(),
-        knee=replace(old.knee, runs=old.knee.ceiling or int(old.knee.runs / STEP)),
+        knee=replace(old.knee, runs=old.knee.ceiling or int(old.knee.runs / EXPLORATION_STEP)),
         pause=None,
         accepted_seconds=0.0,
     )

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from math import ceil, inf
 
-from agentscaler.core.estimators.concurrency.capacity import STEP, trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP, trusted_runs
 from agentscaler.core.estimators.memory.fit import fit
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
@@ -36,7 +36,7 @@ def burst_workers(ctx: DecisionContext) -> int | None:
     if work is None or trusted > MAX_TRUSTED or not _can_hold_back(ctx):
         return None
     # A load up to one step above the trusted runs is the ordinary exploration of a higher concurrency.
-    if max(work.lasting, work.load) <= STEP * trusted * ctx.serving_pods:
+    if max(work.sustained_load, work.load) <= EXPLORATION_STEP * trusted * ctx.serving_pods:
         return None
 
     # Short runs get their turn inside the agent before a new pod could take them, so more of them are admitted.

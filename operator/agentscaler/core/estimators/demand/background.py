@@ -34,7 +34,7 @@ def has_failed(ctx: DecisionContext) -> bool:
     return ctx.value(SignalName.BACKGROUND_RUNS) is None and not is_absent
 
 
-def busy_workers(ctx: DecisionContext, reported_jobs: float | None) -> int | None:
+def max_busy_pods(ctx: DecisionContext, reported_jobs: float | None) -> int | None:
     """Return the most pods of a queue worker that can be busy, or None if the gates do not show which pods those are.
 
     Args:

@@ -181,9 +181,9 @@ def finishes_jobs(ctx: DecisionContext) -> bool:
     return jobs.finish_on_sigterm and (jobs.max_seconds or 0) <= ctx.target.grace_seconds
 
 
-def busy_workers(ctx: DecisionContext) -> int | None:
+def max_busy_pods(ctx: DecisionContext) -> int | None:
     """Return the most pods that would lose a job if removed, or None unless the gates show which pods those are."""
-    return None if finishes_jobs(ctx) else background.busy_workers(ctx, running_jobs(ctx))
+    return None if finishes_jobs(ctx) else background.max_busy_pods(ctx, running_jobs(ctx))
 
 
 # Conditions

@@ -22,7 +22,7 @@ from __future__ import annotations
 from functools import lru_cache
 from math import ceil, exp, log
 
-from agentscaler.core.estimators.slo.objectives import caution
+from agentscaler.core.estimators.slo.lateness import lateness_ratio
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import Routing, Sample, Work
@@ -39,7 +39,7 @@ are never full, so no scrape could show the improvement."""
 IDLE_SHARE = 0.1
 """The share of all workers that must be idle for a queue to count as evidence. Pods are scraped at different times, so
 a few workers can seem idle although none was."""
-MAX_CAUTION = 3.0
+MAX_LATENESS_RATIO = 3.0
 """The allowed share of late runs is divided by the square of the ratio of late runs to their aim. That ratio counts up
 to this value, which bounds the pods that a bad day adds."""
 MIN_UTILIZATION = 0.25
@@ -168,7 +168,7 @@ def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
         return None
 
     # If too many runs have been late, aim for fewer than the objective allows. If none has, allow more.
-    late_share = (1.0 - objective.quantile) / min(caution(ctx), MAX_CAUTION) ** 2
+    late_share = (1.0 - objective.quantile) / min(lateness_ratio(ctx), MAX_LATENESS_RATIO) ** 2
     late_share = min(max(late_share, 1e-6), 0.5)
 
     # The allowed wait, in run times. The formula assumes exponential durations, whose relative variance is 1. Waits

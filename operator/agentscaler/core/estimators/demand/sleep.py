@@ -56,7 +56,7 @@ def needs_no_pods(ctx: DecisionContext) -> bool:
     return (is_asleep and not standby(ctx).request) or is_idle(ctx)
 
 
-def is_covered(ctx: DecisionContext) -> bool:
+def standby_can_take_over(ctx: DecisionContext) -> bool:
     """Return whether the standby can take the place of the pods now."""
     policy = ctx.policy.replicas.sleep
     state = standby(ctx)

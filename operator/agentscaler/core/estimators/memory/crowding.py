@@ -28,7 +28,7 @@ from agentscaler.core.estimators.memory.footprint import (
     run_variation,
 )
 from agentscaler.core.estimators.memory.response import UNRESPONSIVE_SHARE, moved_bytes_per_run
-from agentscaler.core.estimators.slo import misses
+from agentscaler.core.estimators.slo import crashes, means, misses
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Objective
@@ -92,11 +92,11 @@ def replicas_after_kills(ctx: DecisionContext) -> int:
 
     The load of a killed pod kills the next one. No pod then lives long enough to be scraped, so this needs no metrics.
     """
-    if not misses.was_killed(ctx) or ctx.memory_budget_bytes is None:
+    if not crashes.was_killed(ctx) or ctx.memory_budget_bytes is None:
         return 0
     # Pods that count cohorts have a worker limit, although they may not report it now. Queue workers take their jobs
     # themselves, so more pods would not lower the runs in one.
-    has_bounded_runs = ctx.limits_runs or ctx.state.capacity.counted or ctx.policy.replicas.queue
+    has_bounded_runs = ctx.limits_runs or ctx.state.capacity.has_cohort_counters or ctx.policy.replicas.queue
     if has_bounded_runs:
         return 0
 
@@ -112,7 +112,7 @@ def _steady_load(ctx: DecisionContext) -> float:
 
     Little's law gives a smooth value. It is used as far as the mean of the recent scrapes allows it within chance.
     """
-    by_littles_law = misses.run_rate(ctx) * ctx.amount(SignalName.SERVICE_TIME)
+    by_littles_law = means.run_rate(ctx) * ctx.amount(SignalName.SERVICE_TIME)
     scraped = fmean(scrape.running for scrape in ctx.state.work)
     noise = NOISE_SIGMAS * sqrt(max(scraped, 0.0) / len(ctx.state.work))
     return min(max(by_littles_law or scraped, scraped - noise), scraped + noise)
@@ -136,7 +136,7 @@ def _run_size(ctx: DecisionContext) -> _RunSize:
 
     required_sigmas = FOLLOWS_SIGMAS / 2 if misses.find(ctx, Objective.MEMORY) else FOLLOWS_SIGMAS
     follows_runs = slope > required_sigmas * standard_error
-    return _RunSize(max_bytes, is_confirmed=follows_runs or misses.was_killed(ctx))
+    return _RunSize(max_bytes, is_confirmed=follows_runs or crashes.was_killed(ctx))
 
 
 def _max_run_bytes(ctx: DecisionContext, steepest_slope: float) -> float:

@@ -79,7 +79,7 @@ def _seen_to_fit(ctx: DecisionContext) -> int:
 
     runs_within_limit = ctx.amount(SignalName.IN_FLIGHT_MAX) + (limit - largest_bytes) / seen_run_bytes
     # The peak decays continuously, so it is rounded to the nearest whole run.
-    runs = min(peak_runs + 0.5, runs_within_limit, ctx.state.pod_limit.most_workers)
+    runs = min(peak_runs + 0.5, runs_within_limit, ctx.state.pod_limit.max_workers)
     return int(max(runs, 0.0))
 
 
@@ -97,7 +97,7 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
     bytes_below_objective = (ctx.memory_budget_bytes or 0.0) - smallest_cache - line.base
     if bytes_below_objective < line.run:
         runs = max(runs, _runs_if_objective_is_unreachable(ctx, line), 1.0)
-    return max(int(min(ctx.state.pod_limit.most_workers, runs)), 0)
+    return max(int(min(ctx.state.pod_limit.max_workers, runs)), 0)
 
 
 def _runs_if_objective_is_unreachable(ctx: DecisionContext, line: Line) -> float:
@@ -121,7 +121,7 @@ def _fit_without_line(ctx: DecisionContext) -> int | None:
     """
     policy = ctx.policy.workers
     budget = ctx.memory_budget_bytes
-    kill_cap = ctx.state.pod_limit.most_workers
+    kill_cap = ctx.state.pod_limit.max_workers
 
     safe_runs = policy.max if budget is None else _runs_if_all_memory_is_theirs(ctx, budget)
     if budget is not None and safe_runs and ctx.amount(SignalName.MEMORY_MEAN_BYTES) > budget:

@@ -69,7 +69,7 @@ def _correction_for_lull(ctx: DecisionContext) -> float:
     work = ctx.work
     if not running or work is None or work.queued:
         return 1.0
-    usual_runs = min(work.lasting, ctx.serving_pods * ctx.applied_workers)
+    usual_runs = min(work.sustained_load, ctx.serving_pods * ctx.applied_workers)
     return running / max(running, usual_runs)
 
 

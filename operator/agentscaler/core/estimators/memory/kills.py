@@ -18,7 +18,7 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import PodLimit
 
-NO_CAP = PodLimit.most_workers
+NO_CAP = PodLimit.max_workers
 """The value of the worker cap while no kill has lowered it."""
 KILL_FACTOR = 0.85
 """The factor by which each OOMKilled pod lowers the worker cap. A smaller factor would end the kills in fewer steps,
@@ -48,7 +48,7 @@ def learn_kills(ctx: DecisionContext) -> PodLimit:
     cap = _recovered_cap(ctx, earned_runs, runs_per_kill, killed_version)
 
     kill_times = _new_kill_times(ctx)
-    saved_runs = min(old.may_lose + earned_runs, MAX_KILLS * runs_per_kill)
+    saved_runs = min(old.kill_budget_runs + earned_runs, MAX_KILLS * runs_per_kill)
     budget_runs = saved_runs - runs_per_kill * len(kill_times)
     last_kill_at = max(kill_times, default=old.killed_at)
 
@@ -58,15 +58,15 @@ def learn_kills(ctx: DecisionContext) -> PodLimit:
     if exceeds_budget and is_new_burst and ctx.applied_workers:
         factor = KILL_FACTOR ** min(len(kill_times), MAX_KILLS)
         return PodLimit(
-            most_workers=max(factor * min(cap, ctx.applied_workers), 1.0),
-            may_lose=0.0,
+            max_workers=max(factor * min(cap, ctx.applied_workers), 1.0),
+            kill_budget_runs=0.0,
             killed_at=last_kill_at,
             cut_at=last_kill_at,
             version=ctx.target.version,
         )
     return PodLimit(
-        most_workers=cap,
-        may_lose=budget_runs,
+        max_workers=cap,
+        kill_budget_runs=budget_runs,
         killed_at=last_kill_at,
         cut_at=old.cut_at,
         version=killed_version if old.cut_at else "",
@@ -81,7 +81,7 @@ def _recovered_cap(ctx: DecisionContext, earned_runs: float, runs_per_kill: floa
 
     # The runs that earn the budget for one kill also give back about what one kill takes from the cap.
     recovery = (1.0 - KILL_FACTOR) * earned_runs / max(runs_per_kill, 1.0)
-    cap = min(old.most_workers * (1.0 + recovery), NO_CAP)
+    cap = min(old.max_workers * (1.0 + recovery), NO_CAP)
 
     all_pods_have_new_version = killed_version != ctx.target.version and not ctx.target.rolling_out
     if all_pods_have_new_version:

@@ -60,7 +60,7 @@ def is_near_ceiling(ctx: DecisionContext, leak: Leak, pod_bytes: float) -> bool:
     return pod_bytes - (cache_bytes(ctx) or 0.0) >= max_bytes_below_ceiling(leak)
 
 
-def needs_witness(ctx: DecisionContext, leak: Leak) -> bool:
+def should_keep_pod(ctx: DecisionContext, leak: Leak) -> bool:
     """Return whether the growth may still end, and is slow and even enough to let one pod come close to its limit."""
     usable = usable_bytes(ctx)
     growth_in_two_rounds = 2 * leak.bytes_per_second * _round_seconds(ctx)
@@ -111,7 +111,7 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     runs_that_fit = int(last_step.runs + free_bytes / (GROWN_FACTOR * run_bytes))
 
     # The load has to fit into the maximum replicas, less the one that a replacement needs.
-    workers_for_load = GROWN_FACTOR * work.lasting / max(ctx.policy.replicas.max - 1, 1)
+    workers_for_load = GROWN_FACTOR * work.sustained_load / max(ctx.policy.replicas.max - 1, 1)
     min_workers = max(_min_workers_with_kept_pod(ctx), last_step.runs, workers_for_load)
     return max(ceil(min_workers), runs_that_fit)
 

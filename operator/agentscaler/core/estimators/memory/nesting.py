@@ -34,7 +34,7 @@ def extra_runs(ctx: DecisionContext, workers: int | None) -> int | None:
 
 def _max_runs_in_pod(ctx: DecisionContext, workers: int) -> float:
     """Return the most runs that a pod can hold for a short time without failing."""
-    max_runs = ctx.state.pod_limit.most_workers
+    max_runs = ctx.state.pod_limit.max_workers
 
     accepted = ctx.state.capacity.accepted
     if accepted is not None:  # The agent would refuse more, and the nested run would fail.

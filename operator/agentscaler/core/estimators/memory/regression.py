@@ -28,7 +28,7 @@ from agentscaler.core.estimators.memory.growth import current_run_bytes
 from agentscaler.core.estimators.memory.response import unresponsive_run_bytes, update_response
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, Footprint, Moments
+from agentscaler.core.model.state import LONG_TERM_SECONDS, Footprint, Moments
 from agentscaler.core.model.values import replace
 
 DRIFT_SAMPLES = 16.0
@@ -61,7 +61,7 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
 def _after_one_pass(ctx: DecisionContext, footprint: Footprint, scrape: _Scrape) -> Footprint:
     """Add the scrape to the line and to the tail, for one of the passes that it stands for."""
     seconds = ctx.elapsed / ctx.passes
-    old_weight = 0.5 ** (seconds / LASTING_SECONDS)
+    old_weight = 0.5 ** (seconds / LONG_TERM_SECONDS)
     moments = _with_sample(footprint.moments, old_weight, scrape.mean_runs, scrape.mean_bytes)
     line = fitted_line(replace(footprint, moments=moments))
 

@@ -19,7 +19,7 @@ from math import ceil, exp, sqrt
 from agentscaler.core.estimators.demand import queue
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS
+from agentscaler.core.model.state import LONG_TERM_SECONDS
 from agentscaler.core.model.target import PodLoad, Removal
 from agentscaler.core.model.values import last_result
 
@@ -177,7 +177,7 @@ def drainable_pods(ctx: DecisionContext, removal: Removal) -> int:
     for pods_before, pod in enumerate(leaving_pods(removal)):
         expected_cut_runs += share * pod.runs
         has_work_of_unknown_length = pod.has_sessions or (pod.runs and may_run_in_background)
-        if has_work_of_unknown_length or expected_cut_runs > ctx.state.cut_tokens:
+        if has_work_of_unknown_length or expected_cut_runs > ctx.state.cut_budget_runs:
             return pods_before
     return len(removal.pods)
 
@@ -190,14 +190,15 @@ def has_background_work(ctx: DecisionContext, pods: Iterable[PodLoad]) -> bool:
 # The budget
 
 
-def tokens_after(ctx: DecisionContext, gone: int) -> float:
-    """Return the budget after a decision that removes `gone` pods. That number is negative for a scale-out."""
+def cut_budget_after(ctx: DecisionContext, removed_pods: int) -> float:
+    """Return the budget after a decision that removes this many pods. The number is negative for a scale-out."""
     cost_per_pod = cut_runs(ctx)
     earned_per_second = CUT_SHARE * ctx.amount(SignalName.REQUEST_RATE_60)
     income_per_second = max(earned_per_second, _min_income_per_second(ctx, cost_per_pod))
 
-    tokens = ctx.state.cut_tokens + income_per_second * ctx.elapsed - _cost_of_removal(ctx, gone, cost_per_pod)
-    max_tokens = max(MAX_SAVED_REMOVALS * cost_per_pod, earned_per_second * LASTING_SECONDS)
+    spent_tokens = _cost_of_removal(ctx, removed_pods, cost_per_pod)
+    tokens = ctx.state.cut_budget_runs + income_per_second * ctx.elapsed - spent_tokens
+    max_tokens = max(MAX_SAVED_REMOVALS * cost_per_pod, earned_per_second * LONG_TERM_SECONDS)
     return max(min(tokens, max_tokens), 0.0)
 
 

@@ -16,7 +16,7 @@ from math import exp
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, RECENT_SECONDS, Ended, Sample
+from agentscaler.core.model.state import LONG_TERM_SECONDS, RECENT_SECONDS, Ended, Sample
 
 MAX_COUNTED_INTERVALS = 2.0
 """The most decision intervals that one pass counts. The current rates say little about a longer gap."""
@@ -36,7 +36,7 @@ def count_ended(ctx: DecisionContext) -> Ended:
     """Add the runs that have ended since the last decision to the counts, and let the earlier ones decay."""
     previous = ctx.state.ended
     seconds = min(ctx.elapsed, MAX_COUNTED_INTERVALS * ctx.passes * ctx.policy.interval_seconds)
-    decay = exp(-seconds / LASTING_SECONDS)
+    decay = exp(-seconds / LONG_TERM_SECONDS)
     new_runs = ctx.amount(SignalName.REQUEST_RATE_60) * seconds
     new_failures = new_runs * min(ctx.amount(SignalName.ERROR_RATIO), 1.0)
     return Ended(

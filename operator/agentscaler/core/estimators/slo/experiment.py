@@ -37,7 +37,7 @@ from agentscaler.core.estimators.slo.measurement import add_to_mean, is_settled,
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Attempt, Experiment, Measurement, Objective, Pause, UsualLoad
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS, RECENT_SECONDS, ControllerState
+from agentscaler.core.model.state import LONG_TERM_SECONDS, RECENT_SECONDS, ControllerState
 from agentscaler.core.model.values import replace
 
 FULL_STEP_FACTOR = 1.5
@@ -79,7 +79,7 @@ def held_replicas(ctx: DecisionContext) -> int:
     if miss is None:
         return 0
     most_runs_fail = miss.measured.value >= provider.DOWN_SHARE
-    hold_seconds = LASTING_SECONDS if most_runs_fail else SUSTAINED_WINDOWS * ctx.policy.window_seconds
+    hold_seconds = LONG_TERM_SECONDS if most_runs_fail else SUSTAINED_WINDOWS * ctx.policy.window_seconds
     return min(miss.replicas, ctx.current.replicas) if ctx.now - miss.since <= hold_seconds else 0
 
 
@@ -92,12 +92,12 @@ def removes_pods(ctx: DecisionContext) -> bool:
 def is_futile(ctx: DecisionContext, objective: Objective) -> bool:
     """Return whether this objective has been tested, and the last pods that were added did not help."""
     experiment = ctx.state.experiment
-    return experiment.futile > 0 and measurement_for(experiment.tested, objective) is not None
+    return experiment.futile_pods_per_rate > 0 and measurement_for(experiment.tested, objective) is not None
 
 
 def replicas_before_futile_test(ctx: DecisionContext) -> int:
     """Return the replicas from before the last step, at the current rate of runs; 0 unless that step did not help."""
-    return round(ctx.state.experiment.began_with * run_rate(ctx))
+    return round(ctx.state.experiment.pods_per_rate_before_futile_step * run_rate(ctx))
 
 
 # One pass of the experiment.
@@ -165,7 +165,7 @@ def _exclude_disturbances(ctx: DecisionContext, experiment: Experiment) -> Exper
     attempt = experiment.attempt
     pods_cannot_help = provider.is_failing(ctx) or bottleneck.is_shared(ctx) or ctx.state.routing.uneven
     if pods_cannot_help:
-        pods_per_rate_without_step = attempt.previous if attempt else experiment.pods_per_rate
+        pods_per_rate_without_step = attempt.previous_pods_per_rate if attempt else experiment.pods_per_rate
         return _restart_measurement(ctx, experiment, pods_per_rate_without_step)
     work = ctx.state.work[-1]
     is_burst = work.surge or work.jumped or ctx.state.backlog is not None
@@ -208,7 +208,7 @@ def _start_step_if_due(ctx: DecisionContext, experiment: Experiment) -> Experime
     sustained = evidence.sustained_misses(ctx)
     if sustained and _are_more_pods_due(ctx, experiment, sustained):
         return _try_more_pods(ctx, experiment, sustained) or experiment
-    if pauses.is_over(ctx, experiment.fewer) and is_settled(ctx, EFFECT_WINDOWS):
+    if pauses.is_over(ctx, experiment.pause_before_fewer) and is_settled(ctx, EFFECT_WINDOWS):
         return _try_fewer_pods(ctx, experiment) or experiment
     return experiment
 
@@ -218,12 +218,12 @@ def _are_more_pods_due(ctx: DecisionContext, experiment: Experiment, sustained: 
     if any(evidence.is_untested(experiment, miss) for miss in sustained):
         return True
     # If pods have helped and only a small miss is left, the next small step needs no pause either.
-    is_nearly_cured = not experiment.futile and all(
+    is_nearly_cured = not experiment.futile_pods_per_rate and all(
         evidence.is_near_target(ctx, experiment, miss) for miss in sustained
     )
     # Pods that did not help may still be there, because of long runs or a scaling policy. A step would add to them.
-    futile_pods_have_left = SMALL_STEP_FACTOR * sustained[0].pods_per_rate < (experiment.futile or inf)
-    return (pauses.is_over(ctx, experiment.more) or is_nearly_cured) and futile_pods_have_left
+    futile_pods_have_left = SMALL_STEP_FACTOR * sustained[0].pods_per_rate < (experiment.futile_pods_per_rate or inf)
+    return (pauses.is_over(ctx, experiment.pause_before_more) or is_nearly_cured) and futile_pods_have_left
 
 
 def _try_more_pods(
@@ -240,14 +240,16 @@ def _try_more_pods(
     attempt = Attempt(
         at=ctx.now,
         adds=True,
-        previous=experiment.pods_per_rate,
+        previous_pods_per_rate=experiment.pods_per_rate,
         before=sustained,
         run_seconds=ctx.amount(SignalName.SERVICE_TIME),
         wait_seconds=hidden_wait_seconds(ctx),
     )
     experiment = _remember_usual_load(ctx, experiment)
     experiment = _restart_measurement(ctx, experiment, wanted_pods / run_rate(ctx), attempt)
-    return replace(experiment, objective=leading_miss.objective, futile=0.0, began_with=0.0)
+    return replace(
+        experiment, objective=leading_miss.objective, futile_pods_per_rate=0.0, pods_per_rate_before_futile_step=0.0
+    )
 
 
 def _pods_after_step(ctx: DecisionContext, experiment: Experiment, miss: Measurement) -> float:
@@ -272,7 +274,9 @@ def _try_fewer_pods(ctx: DecisionContext, experiment: Experiment) -> Experiment 
     if held_pods <= max(ctx.policy.replicas.min, 1):
         return None
     wanted_pods = min(held_pods / SMALL_STEP_FACTOR, held_pods - 1.0)
-    attempt = Attempt(at=ctx.now, adds=False, previous=experiment.pods_per_rate, before=experiment.measured)
+    attempt = Attempt(
+        at=ctx.now, adds=False, previous_pods_per_rate=experiment.pods_per_rate, before=experiment.measured
+    )
     return _restart_measurement(ctx, experiment, wanted_pods / run_rate(ctx), attempt)
 
 
@@ -285,7 +289,9 @@ def _return_to_usual_load(ctx: DecisionContext, experiment: Experiment, before_m
     # If the miss returns, the service gets one step of pods, and not all those of the incident. It had met its
     # objectives with this load, so it is probably only just short of pods.
     pods_per_rate_if_undone = min(experiment.pods_per_rate, FULL_STEP_FACTOR * usual_pods_per_rate)
-    attempt = Attempt(at=ctx.now, adds=False, previous=pods_per_rate_if_undone, before=experiment.measured)
+    attempt = Attempt(
+        at=ctx.now, adds=False, previous_pods_per_rate=pods_per_rate_if_undone, before=experiment.measured
+    )
     return _restart_measurement(ctx, experiment, usual_pods_per_rate, attempt)
 
 
@@ -340,15 +346,15 @@ def _judge_added_pods(ctx: DecisionContext, experiment: Experiment, attempt: Att
         experiment,
         attempt=None,
         tested=evidence.worst_per_objective((*experiment.tested, *attempt.before, *remaining_misses)),
-        more=pauses.next_pause(ctx, experiment.more),
-        fewer=Pause(),  # pods that are kept are tested for removal without a pause
+        pause_before_more=pauses.next_pause(ctx, experiment.pause_before_more),
+        pause_before_fewer=Pause(),  # pods that are kept are tested for removal without a pause
     )
     if pods_have_helped:
         return concluded
     return replace(
         _undo_step(ctx, concluded, attempt),
-        futile=experiment.measured[0].pods_per_rate,
-        began_with=attempt.before[0].pods_per_rate,
+        futile_pods_per_rate=experiment.measured[0].pods_per_rate,
+        pods_per_rate_before_futile_step=attempt.before[0].pods_per_rate,
     )
 
 
@@ -363,7 +369,10 @@ def _judge_removed_pods(ctx: DecisionContext, experiment: Experiment, attempt: A
             # A clearly worse signal undoes the step at once. A narrow miss may be chance, so it gets the whole time.
             is_new_miss = has_had_its_time and before.value <= target
             if evidence.is_clearly_worse(current, before) or is_new_miss:
-                return replace(_undo_step(ctx, experiment, attempt), fewer=pauses.next_pause(ctx, experiment.fewer))
+                return replace(
+                    _undo_step(ctx, experiment, attempt),
+                    pause_before_fewer=pauses.next_pause(ctx, experiment.pause_before_fewer),
+                )
     if not has_had_its_time:
         return experiment
     return _try_fewer_pods(ctx, experiment) or _release_pods(ctx, experiment)
@@ -381,7 +390,7 @@ def _restart_measurement(
 
 def _undo_step(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
     """Return to the pods from before a step."""
-    return _restart_measurement(ctx, experiment, attempt.previous)
+    return _restart_measurement(ctx, experiment, attempt.previous_pods_per_rate)
 
 
 def _release_pods(ctx: DecisionContext, experiment: Experiment) -> Experiment:

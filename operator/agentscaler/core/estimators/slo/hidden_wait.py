@@ -33,7 +33,7 @@ def hidden_wait_seconds(ctx: DecisionContext) -> float:
     """Return the mean wait before the agent's timer starts, or 0 if it does not matter for the latency objective."""
     objective = ctx.policy.objectives.latency
     # The cohort counters come from a gate or a client library, and those measure the wait themselves.
-    if objective is None or ctx.state.capacity.counted:
+    if objective is None or ctx.state.capacity.has_cohort_counters:
         return 0.0
     wait_seconds = ctx.amount(SignalName.SCRAPE_WAIT)
     noise_seconds = max(NEGLIGIBLE_SHARE_OF_TARGET * objective.target_seconds, MIN_WAIT_SECONDS)

@@ -27,7 +27,7 @@ OPTIMISTIC_SHARE = 0.9
 def is_out_of_reach(ctx: DecisionContext) -> bool:
     """Return whether the objective would clearly be missed even without waiting, in a queue or inside the agent."""
     objective = ctx.policy.objectives.latency
-    pods_measure_waiting = ctx.state.capacity.counted
+    pods_measure_waiting = ctx.state.capacity.has_cohort_counters
     if objective is None or not pods_measure_waiting or _has_just_scaled_out(ctx):
         return False
     seconds_without_queue = ctx.amount(SignalName.LATENCY) - ctx.amount(SignalName.QUEUE_WAIT)

@@ -27,7 +27,7 @@ AIMED_SHARE = 0.7
 PRIOR_SECONDS = 3600.0
 """The count starts as if the aim had been met for this long, so that one bad first minute does not dominate it."""
 
-CAUTION = 2.0
+MAX_HEADROOM_FACTOR = 2.0
 """The largest factor by which late runs change the headroom, in either direction.
 
 Headroom grows to at most this multiple after many late runs. It shrinks by the same factor if no run is late, which
@@ -38,11 +38,11 @@ MAX_ESTIMATED_LATE_SHARE = 0.5
 """The highest share of late runs that is inferred from a quantile. One quantile says little about most of the runs."""
 
 
-def caution(ctx: DecisionContext) -> float:
+def lateness_ratio(ctx: DecisionContext) -> float:
     """Return the late runs divided by the number that the operator aims for. Above 1, the service needs more headroom.
 
-    The ratio is 1 for a new service, and without a queue-wait objective or metric. It is at least `1 / CAUTION`. It has
-    no upper bound, because each caller applies its own.
+    The ratio is 1 for a new service, and without a queue-wait objective or metric. It is at least
+    `1 / MAX_HEADROOM_FACTOR`. It has no upper bound, because each caller applies its own.
     """
     objective = ctx.policy.objectives.queue_wait
     lateness = ctx.state.lateness
@@ -52,7 +52,7 @@ def caution(ctx: DecisionContext) -> float:
     prior_runs = PRIOR_SECONDS * lateness.runs / lateness.seconds
     aimed_late_runs = aimed_late_share * (lateness.runs + prior_runs)
     late_runs = lateness.late + aimed_late_share * prior_runs
-    return max(1.0 / CAUTION, late_runs / aimed_late_runs) if aimed_late_runs > 0 else 1.0
+    return max(1.0 / MAX_HEADROOM_FACTOR, late_runs / aimed_late_runs) if aimed_late_runs > 0 else 1.0
 
 
 def count_late(ctx: DecisionContext) -> Lateness:

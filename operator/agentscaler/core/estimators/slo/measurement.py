@@ -20,7 +20,7 @@ from agentscaler.core.estimators.slo.means import run_rate
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Measurement, Objective
 from agentscaler.core.model.observation import Health, SignalName
-from agentscaler.core.model.state import LASTING_SECONDS
+from agentscaler.core.model.state import LONG_TERM_SECONDS
 
 SIGNALS = {
     Objective.LATENCY: SignalName.LATENCY,
@@ -71,7 +71,7 @@ def add_to_mean(ctx: DecisionContext, mean: Measurement | None, window: Measurem
         return window
     # Consecutive windows overlap, so only the part since the last decision is new.
     new_runs = window.runs * ctx.elapsed / ctx.policy.window_seconds
-    total_runs = mean.runs * exp(-ctx.elapsed / LASTING_SECONDS) + new_runs
+    total_runs = mean.runs * exp(-ctx.elapsed / LONG_TERM_SECONDS) + new_runs
     return Measurement(
         objective=mean.objective,
         value=mean.value + (window.value - mean.value) * new_runs / total_runs,

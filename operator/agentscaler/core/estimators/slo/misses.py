@@ -12,29 +12,14 @@ it covers enough runs to be clear. If the failures stop, it ends at most 4 minut
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.slo.crashes import has_crashed, was_killed, watch_crashes
-from agentscaler.core.estimators.slo.hidden_wait import hidden_wait_seconds
-from agentscaler.core.estimators.slo.means import run_rate
-from agentscaler.core.estimators.slo.measurement import SIGNALS, add_to_mean, is_settled, measure_window, targets
+from agentscaler.core.estimators.slo.crashes import was_killed
+from agentscaler.core.estimators.slo.measurement import add_to_mean, is_settled, measure_window, targets
 from agentscaler.core.estimators.slo.significance import MIN_RUNS, exceeds, is_above
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Measurement, Miss, Objective
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LASTING_SECONDS
+from agentscaler.core.model.state import LONG_TERM_SECONDS
 from agentscaler.core.model.values import replace
-
-__all__ = [
-    "SIGNALS",
-    "find",
-    "has_crashed",
-    "hidden_wait_seconds",
-    "missed",
-    "run_rate",
-    "targets",
-    "was_killed",
-    "watch_crashes",
-    "watch_misses",
-]
 
 RECOVERY_WINDOWS = 2.0
 """A miss ends when its signal has not been above the target for this many metrics windows. One may be good by luck."""
@@ -93,7 +78,7 @@ def _recovery_seconds(ctx: DecisionContext, objective: Objective) -> float:
     runs_per_second = ctx.amount(SignalName.REQUEST_RATE_600)
     if objective is not Objective.ERROR_RATE or runs_per_second <= 0:
         return seconds
-    seconds_for_enough_runs = min(RECOVERY_RUNS / runs_per_second, LASTING_SECONDS)
+    seconds_for_enough_runs = min(RECOVERY_RUNS / runs_per_second, LONG_TERM_SECONDS)
     return max(seconds, seconds_for_enough_runs)
 
 
