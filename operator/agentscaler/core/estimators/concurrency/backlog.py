@@ -1,8 +1,12 @@
 """While runs are slow and pile up, do more pods raise the throughput? If not, do fewer concurrent runs?
 
-A *backlog* begins when the load is far above what the arrivals usually cause, and that hurts: the load grows, runs
-queue for too long, or they time out. It ends when runs are no longer slow and nothing hurts. Meanwhile the operator
-experiments. It stores a measurement of the pods, the runs and the goodput, changes something, and compares.
+If all pods wait for the same database, more pods only cost money. The metrics do not show where runs wait, so the
+operator experiments. It stores a measurement of the pods, the runs and their throughput, changes something, and
+compares.
+
+The experiment lasts as long as the *backlog*. A backlog begins when runs are far slower than usual, and that *hurts*:
+the load grows, runs queue for too long, or they time out. It ends when runs are no longer slow and nothing hurts.
+Meanwhile it moves through these phases:
 
     MEASURING    -> ADDING_PODS  The rates cover only the backlog, so the first measurement is taken.
     ADDING_PODS  -> ADDING_PODS  The goodput has risen, so the pods may grow by another step.
@@ -14,8 +18,20 @@ experiments. It stores a measurement of the pods, the runs and the goodput, chan
 
 `bottleneck` turns the phase into limits on replicas and workers. `throughput` defines the measurements.
 
-Invariant: a limit on the total concurrency has to prove itself like added pods, and always ends through RESTORING. A
-provider that is merely slow looks like a bottleneck until the throughput falls with the concurrency.
+Terms:
+
+- The *load* is the running and queued runs of all pods together. `work` has it for the newest scrape, and
+  `ctx.state.work` for each scrape of about the last minute, oldest first.
+- The *goodput* is the number of successful runs per second. *Usual* means before the backlog.
+- A *step* doubles the pods.
+- The *limit* is the most runs that all pods together may admit. The operator applies it by lowering their workers.
+- A *ceiling* is a number of runs above which one pod only gets slower, such as the size of its thread pool.
+- A *pass* is one decision of the operator. The *rate window* is the time that the rates cover, usually a minute.
+- In the code, `old` is the stored backlog, and `measured` is a copy with the current pods, runs and goodput. `at` is
+  the time at which the current wait began.
+
+Invariant: a limit stays only if it helps, and always ends through RESTORING, which gives the pods their workers back. A
+provider that is merely slow can look like a bottleneck. A limit then lowers the throughput, and is undone.
 
 Example: runs usually take 10 s, and 4 pods completed 2 of them per second at the first measurement. With 8 pods and
 twice the runs in flight, only 1 run per second succeeds, and the others time out. By Little's law, 2 * 10 = 20 runs
@@ -61,8 +77,8 @@ exceed `THROUGHPUT_CHANGE`."""
 BURST_ARRIVALS = 1.5
 """Arrivals at this multiple of their 10-minute rate are a burst, as opposed to steady arrivals whose runs got slow."""
 HEADROOM = 1.25
-"""The limit, the workers and the queues have room for this multiple of their runs. For the limit, that lets the
-throughput rise as the bottleneck eases."""
+"""The limit is this multiple of the runs that make progress, so that the throughput can rise as the bottleneck eases.
+`bottleneck` leaves the same margin in the workers and the queues."""
 MAX_COLLAPSE = 4.0
 """A goodput that has fallen by more than this factor suggests longer runs, and not an overloaded server."""
 MAX_QUEUED_SHARE = 0.5
@@ -78,7 +94,8 @@ concurrency is then not what slows them."""
 OVERLOADED_POD = 2.0
 """A pod with this multiple of its own ceiling wastes its work on runs that time out."""
 SHRUNK_CAPACITY = 0.5
-"""A likely ceiling below this share of the proven concurrency means that the pods themselves have lost capacity."""
+"""Pods have lost capacity themselves if run times suggest a ceiling below this share of the concurrency at which they
+earlier served runs at full speed."""
 RETRY_SECONDS = 300.0
 """The time until pods are added again after they did not help. A shorter time would notice sooner that the bottleneck
 is gone, and start more pods in vain."""
@@ -146,8 +163,9 @@ def _is_experiment_invalid(ctx: DecisionContext, backlog: Backlog | None) -> boo
 def _pods_are_overloaded(ctx: DecisionContext) -> bool:
     """Return whether pods are far above their own ceiling. They are then the bottleneck, and more of them are needed.
 
-    The onset of a shared bottleneck can raise the suspicion of a ceiling, and runs that all outlast the horizon never
-    remove it. A ceiling that is only suspected therefore counts only once runs fail, and does not end a limit.
+    A ceiling that is only suspected needs more care. When a shared bottleneck begins, run times can suggest a false
+    ceiling. If runs then become too slow for pods to report their durations, nothing corrects that suspicion. It
+    therefore counts only once runs fail, and never while a limit applies.
     """
     backlog = ctx.state.backlog
     is_limiting = backlog is not None and backlog.limit
@@ -177,7 +195,11 @@ def _new_backlog(ctx: DecisionContext, work: Work) -> Backlog | None:
 
 
 def _runs_are_slow(ctx: DecisionContext, work: Work) -> bool:
-    """Return whether the load is far above what the arrivals would cause at the usual run time."""
+    """Return whether the load is far above what the arrivals would cause at the usual run time.
+
+    For example, 2 arrivals per second and runs of 10 s usually give a load of 20. Runs count as slow above twice that
+    plus two standard deviations: 2 * 20 + 2 * sqrt(20) = 49.
+    """
     usual_load = arrival_rate(ctx, work) * usual_run_seconds(ctx)
     return usual_load > 0 and work.load > BACKLOG_LOAD * usual_load + NOISE_SIGMAS * sqrt(usual_load)
 
@@ -187,6 +209,8 @@ def _hurts(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
 
     A load below the one at which the backlog began does not hurt.
     """
+    # A load of n runs varies by sqrt(n) by chance, so the difference of two loads varies by the root of their sum.
+    # `work.surge` means that the queue takes longer to drain than the queue-wait objective allows.
     oldest = ctx.state.work[0]
     is_growing = work.load - oldest.load > NOISE_SIGMAS * sqrt(work.load + oldest.load)
     return work.load >= backlog.load and (work.surge or is_growing or runs_time_out(ctx, backlog))
@@ -216,9 +240,10 @@ def _next_without_limit(ctx: DecisionContext, work: Work, old: Backlog) -> Backl
 
 
 def _with_usual_goodput(ctx: DecisionContext, work: Work, old: Backlog) -> Backlog:
-    """Record the goodput of the last 10 minutes, if the backlog comes from a burst or follows a recent limit.
+    """Record the goodput of the last 10 minutes as the usual one, if the service should still be able to reach it.
 
-    Otherwise a dependency has probably become slower, and its earlier goodput is nothing to compare with.
+    That is so if a burst caused the backlog, or if a limit has ended recently. Otherwise a dependency has probably
+    become slower, and its earlier goodput is nothing to compare with.
     """
     earlier_rate = ctx.amount(SignalName.REQUEST_RATE_600)
     is_burst = is_below(ctx, BURST_ARRIVALS * earlier_rate, arrival_rate(ctx, work))
@@ -242,7 +267,11 @@ def _with_new_measurement(ctx: DecisionContext, old: Backlog) -> Backlog:
 
 
 def _has_gained_goodput(old: Backlog, measured: Backlog) -> bool:
-    """Return whether the goodput has risen clearly, and by more than the square root of the growth in pods and runs."""
+    """Return whether the goodput has risen enough to justify another step.
+
+    Twice the pods with twice the runs would ideally double the goodput, and a shared bottleneck would leave it as it
+    is. The threshold is the geometric mean of the two, sqrt(2) = 1.41. It is never below `THROUGHPUT_CHANGE`.
+    """
     growth = min(measured.running / old.running, measured.pods / old.pods)
     return measured.goodput > max(THROUGHPUT_CHANGE, sqrt(growth)) * old.goodput
 
@@ -262,8 +291,11 @@ def _while_adding_pods(ctx: DecisionContext, work: Work, old: Backlog, measured:
     if is_too_early or not _is_certain(ctx) or not _hurts(ctx, work, old):
         return old
 
+    # The added pods have had their time and have not helped. The bottleneck is shared, unless each pod may have lost
+    # capacity. In that case, a new measurement permits another step.
     if pods_have_grown:
         return measured if _pods_may_have_lost_capacity(ctx) else replace(old, at=ctx.now, is_shared=True)
+    # No pod could be added, so a limit is the only remedy that is left.
     if _concurrency_wastes_runs(ctx, old) and own_ceiling(ctx) is None:
         return _with_limit(ctx, work, measured, old.goodput)
     return old
@@ -278,10 +310,11 @@ def _seconds_until_effect(ctx: DecisionContext, old: Backlog, measured: Backlog)
 
 
 def _pods_may_have_lost_capacity(ctx: DecisionContext) -> bool:
-    """Return whether the curve suggests a new, much lower ceiling in each pod.
+    """Return whether run times suggest a new, much lower ceiling in each pod.
 
     Timeouts waste so much work that twice the pods may complete no more runs, although each pod is the bottleneck. The
-    first runs in the added pods are then fast, which the curve shows. A shared bottleneck would slow those runs too.
+    first runs in the added pods, which are still empty, tell the two cases apart. They are fast if each pod is the
+    bottleneck, and `curve` then favors a low ceiling. A shared bottleneck would slow those runs too.
     """
     capacity = ctx.state.capacity
     return curve.is_likely_below(capacity.curve, SHRUNK_CAPACITY * capacity.proven_concurrency)
@@ -303,13 +336,17 @@ def _has_collapsed(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
     """Return whether a burst has lowered the goodput, although no pod gets more arrivals than before the burst.
 
     The pods cannot be the cause then, so a limit need not wait for the experiment with more of them.
+
+    For example, 4 pods completed 2 runs per second. A burst doubles the arrivals, and the service grows to 8 pods, so
+    each pod gets as many arrivals as before. If the goodput still stays at 1 run per second, it has collapsed.
     """
     usual_goodput = backlog.usual_goodput
     goodput = current_goodput(ctx, backlog)
     if not is_clearly_less(ctx, goodput, usual_goodput):
         return False
 
-    # A change to longer runs lowers the goodput too. But then hardly any run ends for a while, and later ever more do.
+    # A change to longer runs lowers the goodput too. In that case, hardly any run ends for a while, and then the
+    # goodput keeps rising. A collapse is therefore a goodput that is neither near zero nor rising.
     is_low_and_steady = usual_goodput / MAX_COLLAPSE < goodput <= THROUGHPUT_CHANGE * backlog.goodput
     has_lasted = ctx.now - backlog.at >= ctx.observation.rate_seconds / 2
     if not (is_low_and_steady and has_lasted):
@@ -368,8 +405,10 @@ def _while_limiting(ctx: DecisionContext, old: Backlog) -> Backlog:
     if _limit_has_failed(ctx, old, goodput):
         return _without_failed_limit(ctx, old)
 
+    # While the limit helps, `at` moves forward, so the limit does not expire after `UNHELPFUL_LIMIT_SECONDS`.
     is_helping = not runs_time_out(ctx, old) or is_clearly_less(ctx, old.goodput, goodput)
-    # Failed runs count too. Otherwise runs that time out after a long queue would lower the limit again and again.
+    # The limit is recomputed from all runs that end, including the failed ones. Runs that time out after a long queue
+    # lower the goodput. A limit that was computed from the goodput would then fall again and again.
     completion_rate = ctx.amount(SignalName.REQUEST_RATE_60)
     return replace(
         old,
@@ -381,14 +420,15 @@ def _while_limiting(ctx: DecisionContext, old: Backlog) -> Backlog:
 
 def _limit_has_failed(ctx: DecisionContext, backlog: Backlog, goodput: float) -> bool:
     """Return whether the limit has cost goodput, or has taken effect without making the runs fast again."""
-    # The goodput is a mean over the last minute. While the old runs time out, the runs in flight fall long before it
-    # recovers, so they are averaged too.
+    # The goodput is a mean over the last minute, so the runs in flight are averaged too. When the old runs time out,
+    # their current number falls long before the goodput recovers, and a good limit would look harmful.
     running = mean_running(ctx)
     concurrency_has_fallen = HARMFUL_FALL * running < backlog.running
     if concurrency_has_fallen and is_below(ctx, HARMFUL_FALL * goodput, backlog.goodput):
         return True
 
     has_taken_effect = max(scrape.running for scrape in ctx.state.work) < APPLIED_LIMIT_FACTOR * backlog.limit
+    # By Little's law, this many runs would end per second if they took their usual time.
     rate_at_usual_speed = running / backlog.usual_seconds
     completion_rate = ctx.amount(SignalName.REQUEST_RATE_60)
     return has_taken_effect and is_below(ctx, LIMITED_SLOWDOWN * completion_rate, rate_at_usual_speed)
@@ -411,6 +451,7 @@ def _may_start_limit(ctx: DecisionContext, backlog: Backlog) -> bool:
 
 def _may_limit(ctx: DecisionContext, backlog: Backlog) -> bool:
     """Return whether a limit can be computed, and whether the pods would apply and undo it without a restart."""
+    # `restart_delivery` means that new settings reach the pods only through a restart.
     sets_workers = ctx.policy.workers.mode is Mode.AUTO and ctx.live.workers is not None
     return sets_workers and not ctx.target.restart_delivery and backlog.usual_seconds > 0
 

@@ -1,8 +1,23 @@
 """How many replicas and workers does a backlog justify, if its cause may be a bottleneck that all pods share?
 
-A database or a self-hosted model slows every pod alike, so no pod shows a ceiling. The slow runs pile up, and scaling
-on the load alone would add pods without end. `backlog` therefore tests whether added pods complete more runs, and
-whether a limit on the total concurrency does. This module turns the phase of that test into bounds on the settings.
+A *backlog* means that runs are slow and pile up. If the cause is a database or a self-hosted model, scaling on the load
+alone would add pods without end. The module `backlog` therefore tests whether added pods complete more runs, and
+whether a limit on the total concurrency does. This module turns the *phase* of that test into bounds:
+
+- MEASURING and ADDING_PODS: the pods may grow by one *step*, which doubles them.
+- SHARED: the last step did not help, so the pods return to their number before it.
+- LIMITING: all pods together admit only `backlog.limit` runs, and the gates queue the others.
+- RESTORING: that limit has just ended, and pods get their earlier workers back.
+
+Terms:
+
+- The *load* is the running and queued runs of all pods together. `work` has it for the newest scrape.
+- *Usual* means before the backlog. The *usual load* is the load that the current arrivals would cause at the usual run
+  time.
+- The *goodput* is the number of successful runs per second.
+- The *measured pods*, `backlog.pods`, are the pods at the last measurement of the goodput.
+- The *trusted runs* are the runs that one pod is planned for. A pod's *own ceiling* is a number of runs above which the
+  pod itself is known to get slower.
 
 Invariant: while a backlog lasts, pods grow in steps, and each step has to raise the throughput before the next one. The
 exception is a provider that is merely slow: until runs time out, the service may have the pods that admit its runs.
@@ -49,14 +64,18 @@ def replica_cap(ctx: DecisionContext) -> int | None:
         return None
 
     phase = phase_of(backlog)
+    # `backlog.workers` is the workers from before a limit, and 0 if there is no limit.
     workers_without_limit = max(backlog.workers or ctx.applied_workers, 1)
     if phase is Phase.LIMITING:
         # A limit that started because no pod could be added says nothing against more pods.
         return _cap_while_limiting(ctx, work, backlog, workers_without_limit) if backlog.is_shared else None
+    # A limit that failed has reset `usual_seconds` to 0, so this branch is for the other limits.
     if phase is Phase.RESTORING and backlog.usual_seconds:
-        # The limit has just become needless. The pods still report its few workers, which must not cause a scale-out.
+        # The pods still report the few workers that the limit gave them. The load would seem to need more pods,
+        # although the earlier workers are about to return. The count therefore stays as it is for this decision.
         return ctx.current.replicas
 
+    # The runs that one pod can take without a queue, less some headroom.
     admitted_per_pod = min(workers_without_limit, own_ceiling(ctx) or workers_without_limit) / HEADROOM
     if phase is Phase.MEASURING:
         return _cap_while_measuring(ctx, work, backlog, admitted_per_pod)
@@ -64,27 +83,33 @@ def replica_cap(ctx: DecisionContext) -> int | None:
 
 
 def _cap_while_measuring(ctx: DecisionContext, work: Work, backlog: Backlog, admitted_per_pod: float) -> int:
-    """Allow one step above the pods that the arrivals usually need, or the pods that admit all runs."""
+    """Return the larger of two counts: twice the usual pods, and the pods that admit the whole load without a queue."""
     usual_need = max(_usual_load(ctx, work, backlog) / trusted_runs(ctx), backlog.usual_pods)
     pods = max(POD_STEP * usual_need, work.forecast_load / admitted_per_pod, work.load / admitted_per_pod)
     return max(ceil(pods), ctx.current.replicas)
 
 
 def _cap_while_testing_pods(ctx: DecisionContext, work: Work, backlog: Backlog, admitted_per_pod: float) -> int:
-    """Allow one step above the measured pods, or only the measured pods if that step did not help."""
+    """Return a cap of one step above the measured pods, or of only the measured pods if that step did not help."""
     one_step = ceil(POD_STEP * backlog.pods)
     cap = ceil(backlog.pods) if phase_of(backlog) is Phase.SHARED else max(one_step, ctx.current.replicas)
     if runs_time_out(ctx, backlog):
         return cap
 
-    # No run times out, so the provider may be merely slow. Allow the pods that admit its runs, up to a second step.
+    # No run times out, so the provider may be merely slow, and more pods would then keep runs out of the queue. The cap
+    # rises to the pods that admit the load, but to no more than two steps above the measured pods.
     load_of_slow_provider = min(work.load, MAX_SLOWDOWN * _usual_load(ctx, work, backlog))
     admitting_pods = min(load_of_slow_provider / admitted_per_pod, POD_STEP * one_step)
     return max(cap, ceil(admitting_pods))
 
 
 def _cap_while_limiting(ctx: DecisionContext, work: Work, backlog: Backlog, workers_without_limit: int) -> int:
-    """Allow the pods that serve the runs within the limit, and whose gates can queue the other runs."""
+    """Return enough pods to serve the runs within the limit, and to hold the other runs in the queues of their gates.
+
+    For example, the limit is 25 runs and a pod is trusted with 8, so 4 pods serve them. The load is 600 runs and a gate
+    queues 100, so the load with headroom would need 8 gates. But if 2 runs succeed per second and clients wait for
+    300 s, only 600 queued runs can be served in time. The cap is therefore 6 pods.
+    """
     pods_for_runs = backlog.limit / min(trusted_runs(ctx), workers_without_limit)
     # A few more pods may stay, so that the noise of the limit moves none.
     pods_to_keep = min(ctx.current.replicas, ceil(HEADROOM * pods_for_runs))
@@ -102,9 +127,10 @@ def _cap_while_limiting(ctx: DecisionContext, work: Work, backlog: Backlog, work
 def pile_up_replicas(ctx: DecisionContext) -> int:
     """Return the replicas to try while runs pile up inside the agent, or 0.
 
-    An agent can lose capacity without a new image. Its runs would time out before they filled all workers, so the load
-    would add no pods. The curve cannot find the new ceiling either, because all pods are far too full. The added pods
-    either end the backlog, or show that the bottleneck is shared.
+    An agent can lose capacity without a new image. Its runs then time out before they fill all workers, so the load
+    alone would add no pods. Comparing the run times of fuller and emptier pods cannot find the new ceiling either,
+    because all pods are far too full. This function therefore asks for more pods. They either end the backlog, or show
+    that the bottleneck is shared.
     """
     backlog = ctx.state.backlog
     work = ctx.work
@@ -114,8 +140,9 @@ def pile_up_replicas(ctx: DecisionContext) -> int:
     if cause_is_known or not _runs_pile_up(ctx, work, backlog):
         return 0
 
-    # Whatever its capacity, a pod makes progress on one run at a time. If fewer runs than pods make progress, runs hang
-    # for another reason, and the step starts from that smaller number.
+    # By Little's law, the goodput times the usual run time is the number of runs that make progress. Even the smallest
+    # pod makes progress on one run. If fewer runs than pods make progress, a lack of capacity cannot explain that. The
+    # step then doubles only as many pods as there are such runs, or the usual pods if those are more.
     progressing_runs = backlog.goodput * backlog.usual_seconds
     working_pods = min(backlog.pods, progressing_runs)
     one_step = POD_STEP * max(working_pods, backlog.usual_pods)

@@ -1,11 +1,24 @@
 """How many concurrent runs may one pod be planned for?
 
-The answer is the *trusted runs*. Some evidence shows that a pod can serve at least so many runs, and other evidence
-shows a *ceiling*, above which a pod only gets slower:
+The answer is the *trusted runs*. The operator divides the load by it to get the replicas. It can be lower than the
+*workers*, the runs that a pod admits at a time. Some evidence shows that a pod can serve at least so many runs, and
+other evidence shows a *ceiling*, above which a pod only gets slower:
 
-    trusted runs = the most runs that are told, assumed or shown to be harmless, up to the lowest ceiling
+    trusted runs = the most runs that the user has set, or that are assumed or measured, up to the lowest ceiling
 
 This module only reads the evidence in `Capacity`. `learning` updates it.
+
+Terms:
+
+- The *proven concurrency* is the most runs per pod at which run times were seen not to rise (see `proof`).
+- The *curve* is the run time as a function of the runs in a pod. `Capacity.ceiling` is the ceiling that it shows. A
+  second curve, `long_curve`, leaves out very short runs such as cache hits.
+- The *knee* is the number of runs above which a pod opens no more calls to its model provider. `knee.ceiling` is that
+  number, if one was found. `knee.runs` is the runs that the open calls justify, with or without a ceiling.
+- A *suspected* ceiling is likely, but not certain yet.
+- `full_at` is the runs per pod at which the CPU limit would be used up, or all readiness probes would be slow.
+- The *cohort counters* are the metrics in which pods report run times by concurrency. They group the concurrencies into
+  ranges, the *levels*. The highest level is 128.
 
 Invariant: the service is planned only for the trusted runs. Pods may admit more, so the evidence keeps coming.
 
@@ -87,7 +100,11 @@ def trusted_runs(ctx: DecisionContext) -> int:
 
 @last_result
 def trusted_runs_with_source(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> SourcedRuns:
-    """Return the trusted runs with their source. The user's bounds for workers override the evidence."""
+    """Return the trusted runs with their source. The user's bounds for workers override the evidence.
+
+    For example, the user has set 6 initial workers, run times prove 12 runs, and the agent refuses runs above 10. The
+    highest lower bound is 12 and the lowest ceiling is 10, so the result is 10 with the source `REFUSALS`.
+    """
     proven = ceil(capacity.proven_concurrency)
     if proven >= LEVELS[-1]:
         proven = max(policy.max, LEVELS[-1])  # The counters cannot tell higher levels apart.
@@ -105,8 +122,9 @@ def _lower_bounds(
     told = policy.initial or (0 if policy.mode is Mode.AUTO else applied_workers)
     assumed = capacity.assumed_concurrency or (0 if told else _default_runs(capacity, proven))
 
-    # Open calls can overstate the capacity, because a run may wait with an open call. Slower runs therefore undo what
-    # the calls add to the default. They undo no more than that, because their cause may only be a slow tool.
+    # Open calls can overstate the capacity, because a run may wait although its call is open. If runs were clearly
+    # slower above some level, the calls therefore count only up to that level. They still count up to the default,
+    # because the slower runs may only have been in a slow tool.
     allowed_by_run_times = max(proof.first_level_with_slowdown(capacity.proof, proven), DEFAULT_WORKERS)
     shown_by_calls = min(capacity.knee.runs, allowed_by_run_times)
 
@@ -122,7 +140,11 @@ def _lower_bounds(
 
 
 def _default_runs(capacity: Capacity, proven: int) -> float:
-    """Return `DEFAULT_WORKERS`, lowered toward the proven concurrency as far as run times cast doubt on it."""
+    """Return `DEFAULT_WORKERS`, lowered toward the proven concurrency as far as run times cast doubt on it.
+
+    For example, 2 runs are proven, and the chance that more runs are no slower is 50 %. The result is
+    2 + 0.5 * (8 - 2) = 5.
+    """
     chance = proof.chance_of_no_slowdown(capacity.proof, proven)
     return min(proven + chance * (DEFAULT_WORKERS - proven), DEFAULT_WORKERS)
 
@@ -139,6 +161,8 @@ def _upper_bounds(capacity: Capacity, proven: int) -> list[SourcedRuns]:
 
 def _within_policy(by_evidence: SourcedRuns, policy: WorkerPolicy) -> SourcedRuns:
     """Clamp the runs to the bounds for workers. If a bound that the user has set applies, it becomes the source."""
+    # `usual_max` is the maximum that the user has set. Without one, it is the default maximum, less any reserve for
+    # bursts.
     capped_runs = min(by_evidence.runs, policy.usual_max) if policy.mode is Mode.AUTO else by_evidence.runs
     runs = max(capped_runs, policy.min, 1)
 
@@ -152,8 +176,11 @@ def _within_policy(by_evidence: SourcedRuns, policy: WorkerPolicy) -> SourcedRun
 def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     """Yield the ceiling that each kind of evidence shows.
 
-    Flat open calls, CPU use and slow probes can have other causes than a full pod. The concurrency that run times have
-    proven therefore overrides the calls and the probes wholly, and the CPU use in part.
+    Three kinds of evidence can have another cause than a full pod, so the proven concurrency overrides them:
+
+    - The ceiling from the open calls is at least the proven concurrency.
+    - The ceiling from the CPU is at least half of the proven concurrency.
+    - Slow probes are ignored if they say that a pod is full below the proven concurrency.
     """
     proven = capacity.proven_concurrency
 
@@ -167,7 +194,8 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
 
     cpu_full_at = capacity.cpu.full_at
     if cpu_full_at is not None and 0 < cpu_full_at < inf:
-        # The pod is still planned for half of the proven concurrency.
+        # A pod is planned for `TARGET_UTILIZATION` times the argument. Dividing by that share therefore keeps the
+        # result at half of the proven concurrency or more.
         yield _ceiling_for_utilization(max(cpu_full_at, proven / 2 / TARGET_UTILIZATION), Source.CPU)
 
     probes_full_at = capacity.probes.full_at
@@ -177,7 +205,8 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
             yield _ceiling_for_utilization(probes_full_at, Source.PROBES)
 
     if capacity.ceiling:
-        # Runs above the ceiling keep testing it, but only if the pods count them.
+        # A pod admits some runs above the ceiling, whose times show whether the ceiling still exists. Pods without the
+        # cohort counters would not report those times, so they admit no more than the ceiling.
         admitted = capacity.ceiling if capacity.has_cohort_counters is False else _one_step_above(capacity.ceiling)
         yield Ceiling(capacity.ceiling, admitted, Source.CURVE)
 
@@ -211,7 +240,8 @@ def ceiling(ctx: DecisionContext) -> int | None:
     lowest = lowest_ceiling(ctx.state.capacity)
     if lowest is None:
         return None
-    # A direct sign can predict a ceiling far above the runs that a pod has been seen to serve. The curve cannot.
+    # The CPU use, for example, can predict a ceiling at 50 runs while a pod is trusted with only 8. Such a ceiling
+    # limits nothing yet. A ceiling from the curve always applies, because pods have really exceeded it.
     is_out_of_reach = not ctx.state.capacity.ceiling and lowest.runs > trusted_runs(ctx)
     return None if is_out_of_reach else max(lowest.runs, ctx.policy.workers.min)
 
@@ -225,7 +255,7 @@ def max_workers_while_scaling(ctx: DecisionContext) -> int:
     """Return the maximum workers while pods can still be added: the usual maximum, or more during a burst."""
     policy = ctx.policy.workers
     capacity = ctx.state.capacity
-    # In a backlog, runs queue because they are slow. That is no burst.
+    # A backlog means that runs have become slow and pile up. Its queue is no burst of arrivals.
     is_burst = ctx.state.backlog is None and any(scrape.queued for scrape in ctx.state.work)
     served_runs = max(capacity.proven_concurrency, capacity.knee.runs, capacity.assumed_concurrency or 0.0)
     workers_for_burst = BURST_FACTOR * served_runs if is_burst else 0.0
@@ -245,7 +275,8 @@ def has_no_slack(ctx: DecisionContext) -> bool:
 
 
 def is_paused(capacity: Capacity, now: float) -> bool:
-    """Return whether the exploration of a higher concurrency is paused."""
+    """Return whether the *exploration*, in which pods try more than the trusted runs, is paused."""
     if capacity.pause is None:
         return False
+    # `pause.at` is the start of the pause, and `pause.value` is its length in seconds.
     return 0 <= now - capacity.pause.at < capacity.pause.value

@@ -1,9 +1,16 @@
 """Over which time are runs grouped, so that their durations can be compared?
 
-A pod counts each run a fixed time after it admitted it. That time is the *horizon*. The runs that the pods count within
-a short period were therefore admitted at about the same time, and they form a *cohort*. A short horizon hides the
-duration of every run that outlasts it. A long horizon delays all evidence. This module keeps the horizon at a few run
-times, and joins the counts of successive passes into cohorts.
+To find out whether runs are slower in fuller pods, `curve` and `proof` need groups of runs that started at about the
+same time. Such runs met the same provider, so the provider cannot explain a difference between them. Such a group is a
+*cohort*.
+
+A pod adds a run to its counters a fixed time after the run started, and not when it ends. That time is the *horizon*.
+The increase of the counters within a short period is therefore a cohort. This module has two jobs:
+
+- It chooses the horizon, and keeps it at a few run times. A short horizon hides the duration of every run that outlasts
+  it. A long horizon delays all evidence.
+- It joins the counts of successive passes into cohorts. A *pass* is one decision of the operator, every 15 s by
+  default.
 
 Invariant: no run is counted in two cohorts.
 
@@ -38,7 +45,8 @@ COHORTS_PER_HORIZON = 4
 """The number of cohorts that span one horizon. Shorter cohorts have fewer runs to compare. In longer ones, the
 provider's speed has more time to change."""
 QUICK_TIME_SHARE = 0.05
-"""The shortest runs that together take at most this share of the worker time count as quick. They hardly load a pod."""
+"""The shortest runs, such as cache hits, count as *quick* here if together they take at most this share of the time of
+all runs. They hardly load a pod."""
 MIN_QUICK_RUN_SHARE = 0.25
 """The horizon ignores quick runs if they are more than this share of all runs. So many of them pull the mean run time
 well below the duration of the runs that load the pod."""
@@ -50,7 +58,10 @@ def gather_cohort(ctx: DecisionContext) -> Cohort | None:
 
 
 def extended(gathered: Cohort | None, newest: Cohort | None, complete_seconds: float) -> Cohort | None:
-    """Return `gathered` extended by `newest`. A cohort that spans `complete_seconds` ends, and the next one begins."""
+    """Add the `newest` counts to the cohort that has been `gathered` so far.
+
+    A cohort is complete once it spans `complete_seconds`. The following call then begins the next cohort.
+    """
     if gathered is not None and gathered.end - gathered.start >= complete_seconds:
         # The last pass has used this cohort. The next one starts empty, and remembers where this one ended.
         gathered = Cohort(gathered.end, gathered.end)
@@ -62,6 +73,8 @@ def extended(gathered: Cohort | None, newest: Cohort | None, complete_seconds: f
     if newest.start < gathered.end:  # The periods overlap, so some of these runs have been counted already.
         return gathered
 
+    # After a long gap in the metrics, the old and the new runs did not start at about the same time. The cohort then
+    # starts again with the new runs.
     gap_seconds = newest.start - gathered.end
     follows_closely = gap_seconds < newest.end - newest.start
     return gathered.joined(newest) if follows_closely else newest
@@ -93,23 +106,31 @@ def horizon(ctx: DecisionContext) -> int | None:
         return ctx.state.capacity.horizon_seconds
 
     usual = min(HORIZON_RUNS * run_seconds, LONG_HORIZON_RUNS * run_seconds + DEFAULT_HORIZON_SECONDS)
-    # Short runs get a horizon near the top of the allowed range. It delays the evidence by at most the default horizon,
-    # and it keeps the durations measurable in a deep overload.
+    # Runs of 5 s would get a horizon of only 15 s, and an overload that makes them four times slower would hide their
+    # durations. Short runs therefore get a horizon of 8 run times. The price is a delay of the evidence, so this rule
+    # gives no more than the default horizon.
     for_short_runs = min(0.8 * MAX_HORIZON_RUNS * run_seconds, DEFAULT_HORIZON_SECONDS)
     return ceil(min(max(usual, for_short_runs, MIN_HORIZON_SECONDS), MAX_HORIZON_SECONDS))
 
 
 def _mean_seconds_without_quick_runs(ctx: DecisionContext) -> float:
-    """Return the mean duration of the runs that take almost all of the worker time, or 0 if it is unknown."""
+    """Return the mean duration of the runs that take almost all of the worker time, or 0 if it is unknown.
+
+    For example, 90 % of the runs are cache hits that take almost no time, and the others take 100 s. The mean of all
+    runs is 10 s, and a horizon for that mean would hide the duration of every long run. The result is
+    10 / (1 - 0.9) = 100 s.
+    """
     reported_mean = ctx.amount(SignalName.SERVICE_TIME)
+    # Each bucket of the histogram is a duration, and the share of all runs that took at most that long.
     buckets = [(bound, share) for bound, share in ctx.observation.service_buckets if bound < inf]
     contributions = _contributions_to_mean(buckets)
 
-    # The mean and the histogram are read at different times, and can disagree. The histogram therefore gives its own
-    # mean, unless some runs are longer than its highest bound.
+    # The reported mean and the histogram are read at different times, and can disagree. The mean is therefore computed
+    # from the histogram, unless some runs are longer than its highest bound.
     covers_all_runs = bool(buckets) and buckets[-1][1] >= 1
     mean_seconds = sum(contributions) if covers_all_runs else reported_mean
 
+    # Take buckets from the shortest on, for as long as their runs together are quick. Not all runs can be quick.
     quick_shares = []
     cumulative_seconds = 0.0
     for (_, share), contribution in zip(buckets, contributions, strict=True):

@@ -1,23 +1,36 @@
 """Do run times show a concurrency ceiling, and where is it?
 
-The *curve* is the duration of a run as a function of the concurrency that the run met in its pod. It is flat up to the
-ceiling. Above the ceiling, runs wait for each other, so their duration grows in proportion:
+A pod's *ceiling* is the number of concurrent runs above which runs wait for each other, for example for one of 4
+threads. The operator plans a pod for no more runs than that. `learning` passes new run times to `update`, and reads the
+result with `ceiling`.
 
-    log duration = baseline + log max(1, concurrency / ceiling) + noise
+The *curve* is the duration of a run as a function of the concurrency in its pod. It is flat up to the ceiling, and then
+grows in proportion:
 
-The *baseline* is what a run below the ceiling takes at that moment. Pods report the *speed* of a run, which is the
-horizon divided by its duration, so the code works with the logarithm of the speed.
+    duration = duration below the ceiling * max(1, concurrency / ceiling)
 
-Each of `LEVELS` is a *candidate* for the ceiling, and the last one stands for no ceiling. The *score* of a candidate is
-its log likelihood relative to the best candidate: 0 for the best one, and negative for the others. Every cohort lowers
-the scores of the candidates that explain it badly. A ceiling is found once "no ceiling" has fallen far enough behind.
+This module tries each possible ceiling in that formula, and keeps a score of how well it has predicted the run times. A
+ceiling is found once the score of "no ceiling" has fallen far enough behind.
+
+Terms:
+
+- A *cohort* is the runs of all pods that started at about the same time.
+- A *level* is a range of concurrencies, named after its upper bound. `LEVELS` is 1, 2, 3, 4, 5, 6, 8, 10 and so on, so
+  level 8 covers 7 and 8. A run belongs to the level that its pod was at when the run started.
+- The *horizon* is the time after its start at which a pod reports a run, 60 s by default.
+- The *speed* of a run is the horizon divided by its duration, so a run of 10 s has the speed 6. A run that fails or
+  outlasts the horizon has the speed 1. Pods report the logarithm of the speed, the *log speed*.
+- The *baseline* of a cohort is the log speed of its runs below the ceiling.
+- A *candidate* is a level that is tried as the ceiling. The highest level stands for "no ceiling".
+- The *score* of a candidate is its log likelihood relative to the best candidate: 0 for the best one, and negative for
+  the others. Every cohort lowers the scores of the candidates that predict it badly.
 
 Invariant: runs are compared only within one cohort, which has its own baseline. A slow provider or a change in the mix
 of work moves only that baseline, and therefore does not look like a ceiling.
 
 Example: in each cohort, ten runs at concurrency 2 and ten at concurrency 4 take 10 s, and ten at concurrency 6 take
-15 s. The candidate 4 predicts exactly that. "No ceiling" loses between 2 and 3 points with each cohort, and is ruled
-out after the fourth. The ceiling is then 4.
+15 s. The candidate 4 predicts exactly that. The score of "no ceiling" falls by between 2 and 3 with each cohort, and is
+below -9 (`CERTAIN`) after the fourth. The ceiling is then 4.
 """
 
 from __future__ import annotations
@@ -35,15 +48,17 @@ TIED = 0.5
 PLAUSIBLE = 3.0
 """A candidate within this score of the best one is still plausible. The odds against it are below about 20 to 1."""
 CERTAIN = 9.0
-"""A candidate that is this score behind the best one is ruled out. That is more than two cohorts can take from it."""
+"""A candidate that is this score behind the best one is ruled out. A cohort lowers a score by at most `ONE_COHORT`, so
+it takes at least three cohorts to get from 0 to here."""
 ONE_COHORT = 4.0
-"""The most score by which one cohort can separate two candidates. The onset of a provider's slowdown looks like a
-ceiling for one cohort, so this is well below `CERTAIN`."""
+"""The most that one cohort can lower a score. A provider that begins to slow down looks like a ceiling for one cohort,
+so this is well below `CERTAIN`."""
 FLOOR = 14.0
-"""The most score by which a candidate can fall behind. Agents change, so a few cohorts have to bring it back."""
+"""The most by which a score can fall behind the best one. An agent can change, and without this bound the candidate
+that is now right would need many cohorts to catch up."""
 HALF_LIFE_RUNS = 500.0
-"""The estimate of the noise, and the points that `explain` shows, lose half of their weight in this many runs. More
-runs would make them steadier, and slower to follow a change."""
+"""The estimate of the noise, and the curve that `agentscaler explain` shows, lose half of their weight in this many
+runs. More runs would make them steadier, and slower to follow a change."""
 MIN_VARIANCE = 0.05
 """The lowest variance that is assumed for the logarithm of a duration, a spread of about 25 %. The curve of a real
 agent has no sharp bend, so very even runs must not turn a small deviation from the model into strong evidence."""
@@ -58,13 +73,18 @@ class _Fit(NamedTuple):
     """How well one candidate explains a cohort."""
 
     error: float
-    """The sum of the squared residuals."""
+    """The sum of the squared differences between the measured and the predicted log speeds."""
     baseline: float
     """The mean log speed of a run below the ceiling."""
 
 
 def from_results(proven_concurrency: float, known_ceiling: int | None) -> Curve:
-    """Return a curve that agrees with earlier results whose evidence is gone. A few cohorts can overturn it."""
+    """Return the scores to start from if there are none, for example after a release.
+
+    The scores favor the ceiling that was known before. Without one, they count against ceilings below
+    `proven_concurrency`, at which runs were seen not to slow down. The lead is only `ONE_COHORT`, so new run times can
+    soon overturn it.
+    """
     if known_ceiling is None:
         lowest_possible = max((level for level in LEVELS if level <= proven_concurrency), default=1)
         return Curve(tuple(0.0 if level >= lowest_possible else -ONE_COHORT for level in LEVELS))
@@ -73,7 +93,11 @@ def from_results(proven_concurrency: float, known_ceiling: int | None) -> Curve:
 
 
 def reopened(curve: Curve) -> Curve:
-    """Return the curve with every candidate at most one cohort behind "no ceiling". Evidence for a ceiling stays."""
+    """Return the curve with weaker evidence against a ceiling, so that a new ceiling is found sooner.
+
+    A candidate that is far behind "no ceiling" moves up to `ONE_COHORT` behind it. No score is lowered, so the evidence
+    for a ceiling stays.
+    """
     if not is_usable(curve):
         return curve
     lowest_score = curve.scores[_NO_CEILING] - ONE_COHORT
@@ -89,16 +113,22 @@ def is_usable(curve: Curve) -> bool:
 
 
 def update(curve: Curve, cohort: Cohort) -> Curve:
-    """Return the curve with the evidence of one more cohort."""
+    """Return the curve with the evidence of one more cohort.
+
+    Each candidate predicts the cohort's run times. Its score falls by how much worse it did than the cohort's best
+    candidate. The scores are then shifted, so that the highest one is 0 again.
+    """
     runs = sum(level.runs for level in cohort.levels)
-    # A comparison needs two runs. The squares are 0 if every run outlasted the horizon, so that no duration is known.
+    # A comparison needs two runs. `squares` is the sum of the squared log speeds. It is 0 if every run failed or
+    # outlasted the horizon, and no duration is known then.
     if runs < 2 or not cohort.squares:
         return curve
 
     fits = _fit_all_candidates(cohort)
     smallest_error = min(fit.error for fit in fits)
 
-    # The error that even the best candidate leaves is noise. The baseline uses up one degree of freedom.
+    # Runs differ in length by chance. The error of the best candidate measures that noise, and is added to a decaying
+    # sum. The sum divided by its degrees of freedom is the variance. Fitting the baseline uses up one degree.
     old_weight = 0.5 ** (runs / HALF_LIFE_RUNS)
     squares = old_weight * curve.squares + max(smallest_error, 0.0)
     freedom = old_weight * curve.freedom + runs - 1
@@ -106,6 +136,7 @@ def update(curve: Curve, cohort: Cohort) -> Curve:
 
     lowered_scores = []
     for score, fit in zip(curve.scores, fits, strict=True):
+        # With normally distributed noise, this is the difference of the two candidates' log likelihoods.
         loss = (fit.error - smallest_error) / (2 * noise_variance)
         # A small loss counts almost in full, and a large one approaches `ONE_COHORT`.
         bounded_loss = ONE_COHORT * loss / (ONE_COHORT + loss)
@@ -159,38 +190,59 @@ def _nearest_candidate(concurrency: int) -> int:
 
 
 def _fit_all_candidates(cohort: Cohort) -> list[_Fit]:
-    """Return the fit of each of `LEVELS`. All candidates that no run has exceeded predict the same flat curve."""
+    """Return how well each of `LEVELS` explains a cohort if it is the ceiling.
+
+    A ceiling that no run has exceeded slows no run. All such candidates therefore share the fit of "no ceiling".
+    """
     highest_concurrency = max((level.concurrency for level in cohort.levels), default=0)
     flat_fit = _fit(cohort, LEVELS[_NO_CEILING])
     return [_fit(cohort, candidate) if candidate < highest_concurrency else flat_fit for candidate in LEVELS]
 
 
 def _fit(cohort: Cohort, candidate: int) -> _Fit:
-    """Find the baseline with which one candidate explains a cohort best, by least squares.
+    """Assume that `candidate` is the ceiling. Return the baseline that then fits the cohort best, and its error.
 
-        predicted log speed = max(baseline - log slowdown of the level, 0)
+    The candidate fixes how much slower the runs of each level are, so the baseline is the only unknown:
 
-    The prediction stops at 0, because a run that outlasts the horizon is counted with the speed 1. Without that bound,
-    a pod that is so overloaded that every run outlasts the horizon would seem to have a flat curve.
+        log slowdown        = max(log(concurrency / candidate), 0)
+        predicted log speed = max(baseline - log slowdown, 0)
 
-    The bound makes the error a different parabola for each number of levels that end within the horizon. The loop adds
-    one level at a time, finds the minimum of that parabola, and keeps the best of these minimums.
+    Without the second `max`, least squares would be simple: add each run's log slowdown back to its log speed, and take
+    the mean. But a pod reports the log speed 0 for every run that outlasts the horizon, however slow it is. The
+    prediction has to stop at 0 too. Otherwise a pod that is so overloaded that every run outlasts the horizon would
+    seem to have a flat curve.
+
+    Runs that are predicted at 0 must stay out of the mean, and which runs those are depends on the baseline. The loop
+    therefore tries each case: only the lowest level ends within the horizon, then the lowest two, and so on. The case
+    with the smallest error wins.
+
+    Example: the horizon is 60 s, and the candidate is 2. Ten runs at concurrency 2 take 30 s, which is the log speed
+    0.69. Ten runs at concurrency 6 outlast the horizon, and their log slowdown is log(6 / 2) = 1.10.
+
+    - If only level 2 ends within the horizon, the baseline is 0.69. Level 6 is predicted at max(0.69 - 1.10, 0) = 0, as
+      measured. The error is 0, so this case wins.
+    - If both levels end within the horizon, the baseline has to be at least 1.10. That predicts too high a speed for
+      level 2, and the error is 10 * (1.10 - 0.69) ** 2 = 1.6.
     """
     log_slowdowns = [
         max(_LOG_TYPICAL_CONCURRENCY.get(level.concurrency, 0.0) - log(candidate), 0.0) for level in cohort.levels
     ]
     best = _Fit(cohort.squares, 0.0)  # With the baseline 0, every run is predicted to outlast the horizon.
 
-    # For the levels so far: error = constant_term - 2 * baseline * corrected_speeds + baseline ** 2 * runs
+    # A run within the horizon adds (log speed + slowdown - baseline) ** 2 to the error, and any other run adds its
+    # squared log speed. Multiplied out, the error is a parabola in the baseline, which three sums describe. It equals
+    # `constant_term - 2 * baseline * corrected_speeds + baseline ** 2 * runs`.
     runs = 0.0
     corrected_speeds = 0.0  # the sum of the log speeds that the runs would have had without the slowdown
     constant_term = cohort.squares
     for level, (slowdown, next_slowdown) in zip(cohort.levels, pairwise([*log_slowdowns, inf]), strict=True):
+        # Count the runs of this level as ending within the horizon. `level.log_speed` is the sum over those runs.
         runs += level.runs
         corrected_speeds = corrected_speeds + level.log_speed + level.runs * slowdown
         constant_term += slowdown * (level.runs * slowdown + 2.0 * level.log_speed)
 
-        # This parabola applies only if this level ends within the horizon, and the next level does not.
+        # The parabola is lowest at the mean of the corrected speeds. The case assumes that this level ends within the
+        # horizon and the next one does not, so the baseline has to lie between the slowdowns of the two.
         baseline = min(max(corrected_speeds / runs, slowdown), next_slowdown)
         error = constant_term - baseline * (2.0 * corrected_speeds - baseline * runs)
         if error < best.error:
@@ -199,7 +251,10 @@ def _fit(cohort: Cohort, candidate: int) -> _Fit:
 
 
 def _updated_points(points: tuple[Point, ...], cohort: Cohort, baseline: float) -> tuple[Point, ...]:
-    """Add a cohort to the curve that `explain` shows: a moving average of each level's slowdown from the baseline."""
+    """Add a cohort to the curve that `agentscaler explain` shows. That curve does not affect scaling.
+
+    It has one point for each level: a moving average of how much slower the level's runs were than their baseline.
+    """
     by_concurrency = {point.concurrency: point for point in points}
     for level in cohort.levels:
         old = by_concurrency.get(level.concurrency, Point(level.concurrency, 0.0, 0.0))

@@ -1,6 +1,7 @@
 """At which concurrency does a pod show directly that it is full?
 
-There are three direct signs:
+The operator plans a pod for no more runs than it can serve. This module finds that number from three direct signs, and
+`capacity` combines it with the other evidence:
 
 - The agent refuses runs above some concurrency. The gates report that *accepted concurrency*.
 - The CPU use approaches the container's limit.
@@ -9,6 +10,14 @@ There are three direct signs:
 The last two are a *utilization* from 0 to 1: the used share of the CPU limit, and the share of slow probes. As in the
 HPA, utilization counts as proportional to the runs. The result is `full_at`, the runs per pod that would use the whole
 resource. These signs need no comparison of run times, so they take effect within about a minute, however long runs are.
+
+Terms:
+
+- A *pass* is one decision of the operator, every 15 s by default. Each pass gives one *sample* of the runs per pod and
+  their utilization. A *measurement* is the mean of several samples.
+- The *hold* is the time for which the operator keeps an accepted concurrency after the gates last reported it.
+- A measurement is *blamed* if it has lowered `full_at`, and so caused more pods. The operator stores it in order to
+  check later whether those pods lowered the utilization.
 
 Invariant: a utilization limits the runs only if runs cause it. It must have been clearly lower before, and it must fall
 when the pods get emptier.
@@ -42,20 +51,23 @@ CPU_MEASUREMENT_SECONDS = 30.0
 PROBES_PER_MEASUREMENT = 15.0
 """The number of probes in one measurement. Each probe is only slow or not, so a share needs a number of them."""
 FIRST_HOLD_SECONDS = 1200.0
-"""How long an accepted concurrency is kept after the gates last reported it. No pod exceeds it in that time, so nothing
-can disprove it. It therefore has to expire, although finding it again costs a few refused runs."""
+"""The length of the first hold. During a hold, the gates admit no more than the accepted concurrency, so the operator
+would never notice that the agent accepts more. The hold therefore has to expire, although finding the limit again costs
+a few refused runs."""
 HOLD_GROWTH = 3.0
-"""Each time an accepted concurrency is found again, it is kept longer by this factor, to refuse fewer runs."""
+"""Each time an accepted concurrency is found again, its hold is longer by this factor, so that fewer runs are
+refused."""
 MAX_HOLD_SECONDS = 6 * 3600.0
-"""The longest time for which it is kept. An agent whose limit was raised is noticed after at most this time."""
+"""The longest hold. An agent whose limit was raised is noticed after at most this time."""
 MIN_HOLD_RUNS = 4.0
-"""It is kept for at least this many mean run times, because a gate needs about as long to find it again."""
+"""A hold lasts at least this many mean run times, because a gate needs about as long to find the limit again."""
 
 
 def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned_runs: int) -> Capacity:
     """Return the capacity with the direct signs of this pass. Each pod is currently planned for `planned_runs`."""
     if _queues_overflow_without_remedy(ctx):
-        # Runs certainly fail in the queue, whereas these signs may have another cause. Their limits are dropped.
+        # The limits from these signs keep runs in the queue, where they now certainly fail. The signs may have another
+        # cause than a full pod, so admitting the runs is the smaller risk, and the limits are dropped.
         return replace(
             capacity,
             accepted=None,
@@ -76,13 +88,16 @@ def _queues_overflow_without_remedy(ctx: DecisionContext) -> bool:
 def _with_refusals(ctx: DecisionContext, old: Capacity) -> Capacity:
     """Renew, replace or expire the concurrency above which the agent refuses runs."""
     reported = ctx.amount(SignalName.ACCEPTED_CONCURRENCY)
+    # The gates repeat the known limit, so its hold starts again.
     if old.accepted is not None and reported == old.accepted.value:
         return replace(old, accepted=Sample(ctx.now, reported))
+    # The gates report a new limit, and no pod contradicts it.
     if reported >= 1 and _all_pods_stay_within(ctx, reported):
         return replace(old, accepted=Sample(ctx.now, reported), accepted_seconds=_hold_seconds_for_new_report(ctx, old))
     if old.accepted is None:
         return old
 
+    # The gates no longer report a credible limit. The known one stays until its hold ends.
     min_hold_seconds = min(MIN_HOLD_RUNS * ctx.amount(SignalName.SERVICE_TIME), MAX_HOLD_SECONDS)
     is_held = 0 <= ctx.now - old.accepted.at < max(old.accepted_seconds, min_hold_seconds)
     return old if is_held else replace(old, accepted=None)
@@ -92,7 +107,8 @@ def _all_pods_stay_within(ctx: DecisionContext, concurrency: float) -> bool:
     """Return whether the recent scrapes agree with a reported limit. A pod that serves more runs disproves it."""
     if not ctx.state.work:
         return False
-    # Quick runs, and runs that are about to be refused, add a few to the busiest pod.
+    # The count of the busiest pod also includes very short requests, and runs that the agent is about to refuse. It may
+    # therefore be a little above a true limit.
     return fmean(scrape.busiest for scrape in ctx.state.work) <= TOLERANCE * concurrency + 1
 
 
@@ -102,7 +118,7 @@ def _hold_seconds_for_new_report(ctx: DecisionContext, old: Capacity) -> float:
         return old.accepted_seconds
     if ctx.state.work[-1].pods > 1:
         return min(max(HOLD_GROWTH * old.accepted_seconds, FIRST_HOLD_SECONDS), MAX_HOLD_SECONDS)
-    # With a single pod, the agent's own limit looks the same as one user's quota.
+    # With a single pod, a limit per pod looks the same as a quota per user. The hold is therefore only a minute.
     return RATE_SECONDS
 
 
@@ -117,6 +133,7 @@ def _with_utilizations(ctx: DecisionContext, capacity: Capacity, planned_runs: i
 
     pods = max(fmean(scrape.pods for scrape in scrapes), 1.0)
     runs_per_pod = fmean(scrape.running for scrape in scrapes) / pods
+    # For an unused service, one observation stands for several equal passes. Otherwise `ctx.passes` is 1.
     seconds_per_pass = ctx.elapsed / ctx.passes
 
     cores = ctx.value(SignalName.CPU_CORES)
@@ -136,7 +153,10 @@ def _with_utilizations(ctx: DecisionContext, capacity: Capacity, planned_runs: i
 
 
 def _is_free_of_startups(ctx: DecisionContext) -> bool:
-    """Return whether no pod started within the rate window. The CPU use of a startup would cause more startups."""
+    """Return whether no pod is starting, or has started within the time that the rates cover (about a minute).
+
+    A starting pod uses much CPU. If that counted as the CPU use of runs, each new pod would cause more pods.
+    """
     all_pods_are_ready = ctx.target.ready_replicas >= ctx.target.replicas and not ctx.target.rolling_out
     return all_pods_are_ready and ctx.now - ctx.state.startup.seen_at > ctx.observation.rate_seconds
 
@@ -154,9 +174,15 @@ def _with_sample(old: Utilization, weight: float, runs: float, utilization: floa
 def _with_measurement(old: Utilization, runs: float, utilization: float, planned_runs: int) -> Utilization:
     """Update `full_at` with a complete measurement of the runs per pod and their utilization, and start the next one.
 
-    Utilization is not really proportional to the runs, so one estimate can be off. Later measurements correct it.
+    The measurement gives the estimate `runs / utilization`. Utilization is not really proportional to the runs, so one
+    estimate can be off, and later ones usually move `full_at` only halfway.
+
+    For example, `full_at` is 8, and pods with 6 runs now use 50 % of their CPU limit. The estimate is 6 / 0.5 = 12, and
+    `full_at` becomes the geometric mean of 8 and 12, which is 9.8.
     """
-    # `blamed` is the measurement for which pods were added. It is tested once those have made the pods emptier.
+    # First check whether the pods that were added for an earlier measurement have helped. That can be judged once each
+    # pod has clearly fewer runs. A resource that is still used up shows nothing, because the remaining runs may be
+    # enough to fill it, unless a pod has less than one run.
     blamed = old.blamed
     if blamed is not None:
         blamed_runs, blamed_utilization = blamed
@@ -167,6 +193,7 @@ def _with_measurement(old: Utilization, runs: float, utilization: float, planned
                 return Utilization(lowest=utilization)  # The pods are as busy as before, so runs are not the cause.
             blamed = None
 
+    # Then compare the new estimate with `full_at`. `lowest` is the utilization that runs do not cause.
     lowest = utilization if old.lowest is None else old.lowest
     full_at = old.full_at
     estimate = runs / max(utilization, MIN_CONTRAST / 2)
@@ -176,6 +203,8 @@ def _with_measurement(old: Utilization, runs: float, utilization: float, planned
         full_at = _raised_full_at(full_at, estimate, runs, utilization)
     elif suggests_less_room and _is_caused_by_runs(runs, utilization, lowest, planned_runs):
         full_at = _lowered_full_at(full_at, estimate, utilization)
+        # Blame only a measurement that the check above can judge: a busy resource that is not used up, or a pod with
+        # hardly any runs.
         can_be_tested = TARGET_UTILIZATION <= utilization < SATURATED_UTILIZATION or runs < 2
         if not blamed and can_be_tested:
             blamed = (runs, utilization)
@@ -188,8 +217,9 @@ def _with_measurement(old: Utilization, runs: float, utilization: float, planned
 def _is_caused_by_runs(runs: float, utilization: float, lowest: float, planned_runs: int) -> bool:
     """Return whether a measurement may lower `full_at`.
 
-    What an idle pod uses makes the estimate too low, and the more so the emptier the pod is. A pod therefore needs half
-    of its planned runs. If it is at the target utilization already, a fraction of one run is enough.
+    The estimate charges all utilization to the runs, including what an idle pod uses. It is therefore too low, and the
+    more so the fewer runs the pod has. So a measurement counts only if pods have half of their planned runs. If they
+    are at the target utilization already, a mean of 0.3 runs per pod is enough.
     """
     min_runs = planned_runs / 2 if utilization < TARGET_UTILIZATION else min(planned_runs / 2, MIN_CONTRAST)
     return utilization - lowest >= MIN_CONTRAST and runs >= min_runs

@@ -1,16 +1,27 @@
 """How many runs make progress in a pod at once, judging by the provider calls that it keeps open?
 
-A run that makes progress keeps a steady number of calls open on average. A run that waits inside the agent, for a
-thread, a lock or the CPU, keeps none. The open calls therefore rise with the runs up to the pod's capacity, and are
-flat above it. That bend is the *knee*:
+The answer is one of the measurements from which `capacity` decides how many runs a pod is planned for.
+
+A run that makes progress keeps a steady number of calls to its model provider open on average. A run that waits inside
+the agent, for a thread, a lock or the CPU, keeps none. The open calls therefore rise with the runs up to the pod's
+capacity, and are flat above it. That bend is the *knee*, and the number of runs at the bend is the pod's *ceiling*:
 
     open calls = calls per run * min(runs in the pod, capacity)
 
-Each of `LEVELS` that pods have reached is a *candidate* for the capacity, and the highest one stands for no ceiling.
-The *misfit* of a candidate is the chi-square of the evidence against this formula, so lower is better.
+This module tries each possible capacity in that formula, and picks the one that fits the measurements best.
 
 No run has to end for this evidence, so it arrives within minutes. A slow provider raises the open calls instead of
 imitating a ceiling.
+
+Terms:
+
+- A *level* is a range of runs in a pod, named after its upper bound: 1, 2, 3, 4, 5, 6, 8, 10 and so on.
+- The *evidence* is two sums for each level: the seconds that runs spent in pods at that level, and the seconds for
+  which calls were open there. Their ratio is the calls per run.
+- A *candidate* is a level that is tried as the capacity. The highest level that pods have reached stands for "no
+  ceiling".
+- The *misfit* of a candidate is the chi-square of the evidence against the formula, so lower is better.
+- A *pass* is one decision of the operator, every 15 s by default.
 
 Invariant: a conclusion stays until new evidence contradicts it. It therefore outlasts a quiet night, in which the
 evidence itself fades.
@@ -43,8 +54,8 @@ MIN_OPEN_CALLS = 0.5
 """The open calls that a pod must have at some level before anything is concluded. With fewer, the agent's real work
 goes elsewhere. For example, the gate may see only its embeddings."""
 MAX_CALLS_PER_RUN = 0.8
-"""A bend is a ceiling only if the runs above it have fewer open calls than this, which shows that some of them wait.
-Otherwise its cause may be less fan-out, or background work."""
+"""A bend is a ceiling only if the runs above it have fewer open calls each than this, which shows that some of them
+wait. Otherwise the cause may be runs that make fewer calls in parallel, or calls that belong to no run."""
 USUAL_CALLS_PER_RUN = 0.5
 """The median of the open calls per run that is assumed for an unknown agent. This prior matters if a burst skips the
 low levels, so that no bend can be seen. Far fewer calls per run then suggest that runs wait."""
@@ -56,10 +67,12 @@ average out more noise, and follow a changed agent more slowly."""
 EVIDENCE_SECONDS = 900.0
 """The time constant with which all evidence fades. Levels that pods reached some minutes apart remain comparable."""
 UNREACHED_EVIDENCE_SECONDS = 60.0
-"""The same for a level above the planned runs that no pod reaches any longer. Its runs may only have been in a slow
-tool, and no new evidence would replace that false ceiling."""
+"""The time constant for a level above the planned runs that no pod reaches any longer. The runs at that level may only
+have been in a slow tool, and so have shown a false ceiling. No pod returns to the level to correct that, so its
+evidence has to fade quickly."""
 MIXED_EVIDENCE_SECONDS = 20.0
-"""The same while the evidence may come from the pods of an earlier version. It then lasts only a pass or two."""
+"""The time constant during and after a rollout, while the evidence may come from the pods of an earlier version.
+Evidence then lasts only a pass or two."""
 NOISE_PASSES = 100.0
 """The noise of the open calls is a moving average over this many passes, 25 minutes by default."""
 CORRELATED_PASSES = 3.0
@@ -69,8 +82,9 @@ RUN_SPREAD = 0.15
 DRIFT = 0.05
 """The relative change of the calls per run that a change in the mix of work causes. Nothing averages it out."""
 PROVIDER_DRIFT = 0.15
-"""The relative change that adds to `DRIFT` as far as runs spend time without an open call. Their share of time in calls
-then depends on the provider's speed."""
+"""The relative change of the calls per run that a change of the provider's speed causes. If runs spend a part of their
+time in tools, a slower provider raises the share that they spend in calls. This value is therefore multiplied by the
+share of time without a call, and added to `DRIFT`."""
 
 _TYPICAL_RUNS = {level: (below + 1 + level) / 2 for below, level in pairwise((0, *LEVELS))}
 """The middle of each level. For example, level 12 holds the pods with 11 or 12 runs, so it has 11.5."""
@@ -126,6 +140,7 @@ def _updated_levels(
         is_unreached = concurrency > highest_in_use
         fading_seconds = min(evidence_seconds, UNREACHED_EVIDENCE_SECONDS) if is_unreached else evidence_seconds
         new_pod_seconds = new_count.run_seconds / _TYPICAL_RUNS[concurrency]
+        # Old evidence fades with time, and also as pods spend new time at this level.
         old_weight = exp(-seconds / fading_seconds - new_pod_seconds / LEVEL_SECONDS)
 
         run_seconds = old_weight * old_sum.run_seconds + new_count.run_seconds
@@ -154,7 +169,13 @@ def _with_updated_noise(old: Knee, counted: tuple[CallLevel, ...]) -> Knee:
 
 
 def _with_conclusions(knee: Knee) -> Knee:
-    """Decide whether the evidence shows a ceiling, and how many runs a pod may be planned for."""
+    """Decide whether the evidence shows a ceiling, and how many runs a pod may be planned for.
+
+    The *support* for a ceiling is by how much the best candidate's misfit is lower than that of "no ceiling". For
+    example, no ceiling is known yet, and the best candidate is 6 with the misfit 1. If "no ceiling" has 12, the support
+    of 11 makes 6 the ceiling. If it has 7, the ceiling is only suspected, and a pod is planned for 6 runs. If it has 3,
+    there is no ceiling.
+    """
     highest_level = knee.levels[-1].concurrency
     points = _weighted_points(knee)
     misfits = {candidate: _misfit(points, candidate) for candidate in LEVELS if candidate <= highest_level}
@@ -177,6 +198,8 @@ def _with_conclusions(knee: Knee) -> Knee:
     if knee.is_suspected:
         return replace(knee, runs=best, ceiling=None)
 
+    # No ceiling shows. A pod has served at least the lowest capacity that is still likely, and is planned for a little
+    # more. Without a sign of a ceiling, the planned runs never fall.
     lowest_likely = min(candidate for candidate, misfit in misfits.items() if misfit <= misfits[best] + LIKELY)
     served_runs = min(lowest_likely, _TYPICAL_RUNS[highest_level])
     return replace(knee, runs=max(knee.runs, int(PLANNING_FACTOR * served_runs)), ceiling=None)
@@ -193,7 +216,11 @@ def _runs_wait_above(knee: Knee, concurrency: int) -> bool:
 
 
 def _weighted_points(knee: Knee) -> list[_Point]:
-    """Weigh each level by the inverse of its variance. The weights are the same for all candidates."""
+    """Return the evidence of each level with a weight, so that an imprecise level affects the misfit less.
+
+    The weight is the inverse of the variance, which has three parts: the level was observed for a limited time, it has
+    a limited number of runs, and the calls per run drift. The weights are the same for all candidates.
+    """
     noise_seconds = CORRELATED_PASSES * max(knee.noise_seconds, 0.0) + 1.0
 
     # A level without calls counts with a tenth of the mean, so that it has a logarithm.
@@ -201,7 +228,8 @@ def _weighted_points(knee: Knee) -> list[_Point]:
     total_run_seconds = sum(level.run_seconds for level in knee.levels)
     min_calls_per_run = total_call_seconds / total_run_seconds / 10
 
-    # The noise in the divisor keeps a level with little evidence from setting the maximum.
+    # The level with the most calls per run shows how much of its time a run spends in calls when it does not wait.
+    # Adding the noise to the divisor keeps a briefly observed level from giving that maximum by chance.
     max_calls_per_run = max(level.call_seconds / (level.run_seconds + noise_seconds) for level in knee.levels)
     share_without_call = max(1.0 - max_calls_per_run, 0.2)
     drift = DRIFT + PROVIDER_DRIFT * share_without_call
@@ -219,8 +247,12 @@ def _weighted_points(knee: Knee) -> list[_Point]:
 def _misfit(points: list[_Point], capacity: int) -> float:
     """Return the chi-square of the evidence if this is the capacity.
 
-    With the right capacity, every level has the same calls per run that makes progress. The misfit is how far the
-    levels disagree on that number, plus how unusual the number is.
+    In a pod, min(runs, capacity) runs make progress. With the right capacity, the open calls divided by that number are
+    the same at every level. The misfit is how far the levels disagree on this ratio, plus how far the ratio is from
+    `USUAL_CALLS_PER_RUN`.
+
+    For example, pods with 3, 6 and 12 runs have 2.9, 5.8 and 5.8 open calls. The capacity 6 gives the ratio 0.97 at all
+    three levels. The capacity 12 gives 0.97, 0.97 and about 0.5, so its misfit is larger.
     """
     log_capacity = log(capacity)
     # For each level: its weight, and the logarithm of its calls per run that makes progress.
@@ -230,5 +262,6 @@ def _misfit(points: list[_Point], capacity: int) -> float:
 
     disagreement = sum(weight * (log_ratio - mean_log_ratio) ** 2 for weight, log_ratio in log_ratios)
     distance_from_prior = (mean_log_ratio - log(USUAL_CALLS_PER_RUN)) ** 2 / (USUAL_CALLS_SPREAD**2 + 1 / total_weight)
-    # The prior alone can raise the suspicion of a ceiling, but can never make it certain.
+    # The bound lies between `PLAUSIBLE` and `CERTAIN`. An unusual ratio alone can therefore raise the suspicion of a
+    # ceiling, but can never make it certain.
     return disagreement + min(distance_from_prior, PLAUSIBLE + LIKELY)

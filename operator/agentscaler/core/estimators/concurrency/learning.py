@@ -1,11 +1,28 @@
-"""What does this pass add to the evidence about a pod's capacity?
+"""What do the newest metrics add to the evidence about a pod's capacity?
 
-`learn_capacity` passes each new measurement to the module that judges it: a complete cohort to `curve` and `proof`, the
-open provider calls to `knee`, and the direct signs to `fullness`. It also pauses the exploration of a higher
-concurrency when that does harm, and discards the evidence about an earlier version of the pods.
+A pod's *capacity* is the number of runs that it serves at once at full speed. `learn_capacity` runs in each *pass*,
+which is one decision of the operator. It gives each new measurement to the module that judges it:
+
+- `curve` looks in the run times for a *ceiling*, a concurrency above which runs only get slower.
+- `proof` finds the *proven concurrency*, up to which run times do not rise.
+- `knee` looks for the *knee*, a concurrency above which a pod opens no more calls to its model provider.
+- `fullness` looks at refused runs, CPU use and slow readiness probes.
+
+This module also pauses the *exploration*, in which pods try more runs than they are planned for, when that does harm.
+And it discards the evidence about an earlier *version* of the pods: another pod template, a restart or a resize.
+
+Terms:
+
+- A *cohort* is the runs of all pods that started at about the same time. Gates and client libraries export the *cohort
+  counters*, which report those runs by *level*, a range of concurrencies.
+- The *horizon* is the time after its start at which a pod reports a run, 60 s by default.
+- A *quick run* takes at most a fiftieth of the horizon, such as a cache hit. The others are *long runs*.
+- The *mixed period* is the time during and after a rollout in which the counters may include runs of old pods. It ends
+  at `Capacity.mixed_until`, which is 0 if there has been none.
+- A *backlog* means that runs are slow and pile up, possibly because all pods share a bottleneck.
 
 Invariant: a new version has to prove its concurrency again, and keeps the earlier ceilings until evidence disproves
-them. That holds only for pods that count cohorts, because other pods could neither prove nor disprove anything.
+them. That holds only for pods with cohort counters, because other pods could neither prove nor disprove anything.
 
 Example: a concurrency of 24 is proven, and the user releases a new image. The proof starts again from 1. Meanwhile,
 24 / 1.5 = 16 runs are assumed, so the release adds half as many pods again instead of tripling them.
@@ -34,8 +51,8 @@ PAUSE_GROWTH = 3.0
 MAX_PAUSE_SECONDS = 6 * 3600.0
 """The longest pause. A ceiling that has disappeared is tested again after at most this time."""
 MIN_UNUSUAL_FAILURES = 1.5
-"""The exploration pauses if this many runs fail in the metrics window, beyond twice the usual share. A single failed
-run is therefore not enough."""
+"""The exploration pauses if this many runs fail in the metrics window (2 minutes by default), beyond twice the usual
+share. A single failed run is therefore not enough."""
 
 
 class _CurveUpdate(NamedTuple):
@@ -48,6 +65,7 @@ class _CurveUpdate(NamedTuple):
 def learn_capacity(ctx: DecisionContext) -> Capacity:
     """Return the capacity with all evidence of this pass."""
     capacity = _for_current_version(ctx)
+    # The proven concurrency is 0 only until the operator first sees the load.
     if not capacity.proven_concurrency:
         capacity = _with_first_observation(ctx, capacity)
 
@@ -79,8 +97,9 @@ def remember_runs(ctx: DecisionContext, capacity: Capacity) -> tuple[Level, ...]
     cohort = _complete_cohort(ctx, capacity)
     if cohort is not None:
         recent = proof.recent_runs_after(recent, cohort.without_quick_runs())
-    # The horizon grows when an overload slows the runs. Just then the earlier, faster runs are needed for comparison,
-    # so they are converted instead of dropped.
+    # Pods report a run's speed relative to the horizon, so runs from different horizons cannot be compared as they are.
+    # The horizon grows when an overload slows the runs. Just then the proof needs the earlier, faster runs for
+    # comparison, so they are converted instead of dropped.
     return proof.for_longer_horizon(recent, horizon_growth) if horizon_growth > 1 else recent
 
 
@@ -89,14 +108,15 @@ def _for_current_version(ctx: DecisionContext) -> Capacity:
     stored = ctx.state.capacity
     target = ctx.target
     capacity = replace(stored, image=target.image, version=target.version) if target.version else stored
-    # Runs that are admitted now are counted until this time, so earlier cohorts may contain runs of old pods.
+    # A run that an old pod starts now is reported one horizon later. Until then, cohorts may contain such runs.
     mixed_until = ctx.now + cohorts.applied_horizon(ctx)
 
     is_same_version = stored.image in {"", capacity.image} and stored.version in {"", capacity.version}
     if not is_same_version:
         return _for_new_version(ctx, capacity, mixed_until)
 
-    # The mixed period is extended for as long as the rollout lasts. It never ends more than one horizon from now.
+    # Old pods start runs for as long as the rollout lasts, so a mixed period that had not ended at the last decision is
+    # extended. One that would end more than a horizon from now is shortened to that.
     is_still_mixed = capacity.mixed_until > 0 and capacity.mixed_until >= ctx.state.decided_at
     if is_still_mixed and (target.rolling_out or capacity.mixed_until > mixed_until):
         return replace(capacity, mixed_until=mixed_until)
@@ -104,12 +124,17 @@ def _for_current_version(ctx: DecisionContext) -> Capacity:
 
 
 def _for_new_version(ctx: DecisionContext, old: Capacity, mixed_until: float) -> Capacity:
-    """Drop the evidence, keep the ceilings until they are tested again, and assume one step less than was proven."""
+    """Return the capacity with which a new version starts.
+
+    The run times of the old version are dropped. Its ceilings stay until they are tested again. The new version may
+    serve fewer runs, so only two thirds of the measured runs are assumed.
+    """
     if old.has_cohort_counters is False:
         # These pods count no cohorts, so nothing could remove the ceiling later, or prove the concurrency again.
         return replace(old, curve=Curve(), ceiling=None)
 
     assumed = max(old.proven_concurrency / EXPLORATION_STEP, old.assumed_concurrency or 0.0)
+    # A mixed period is needed only if there has been evidence about an earlier version.
     has_learned_before = old.curve.points or old.knee.levels or old.mixed_until
     return replace(
         old,
@@ -126,7 +151,10 @@ def _for_new_version(ctx: DecisionContext, old: Capacity, mixed_until: float) ->
 
 
 def _with_first_observation(ctx: DecisionContext, capacity: Capacity) -> Capacity:
-    """Assume the concurrency at which the service is found, so that adopting it does not multiply its pods."""
+    """Assume that a pod can serve the runs that it has when the operator first sees the service.
+
+    If an existing service had 40 runs per pod, the default of 8 would otherwise multiply its pods by five.
+    """
     running = ctx.value(SignalName.IN_FLIGHT)
     if running is None:
         return capacity
@@ -154,8 +182,9 @@ def _complete_cohort(ctx: DecisionContext, capacity: Capacity) -> Cohort | None:
 def _with_curves(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> Capacity:
     """Add a cohort to the curves, and take the lowest ceiling that one of them shows.
 
-    Quick runs hide a ceiling if they bypass the agent's pool, and reveal it if they wait there. So there are two
-    curves: the main curve includes the quick runs, and the long curve does not.
+    Suppose that the agent has a pool of 4 threads. If quick runs wait for that pool too, their delay reveals the
+    ceiling. If they bypass the pool, they stay fast in a full pod, and hide the ceiling. The operator does not know
+    which is the case, so it keeps two curves: the *main curve* includes the quick runs, and the *long curve* does not.
     """
     main = _update_main_curve(ctx, old, cohort)
     long = _update_long_curve(old, cohort, main.before)
@@ -168,10 +197,12 @@ def _with_curves(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> Capacit
         runs = curve.ceiling(update.after, old.ceiling)
         if runs:
             findings.append((runs, update))
+    # If an earlier ceiling has been disproved, the exploration may resume at once.
     if not findings:
         return replace(capacity, ceiling=None, pause=None) if old.ceiling else capacity
 
     ceiling, update = min(findings, key=lambda finding: finding[0])
+    # More runs above a confirmed ceiling would only be slow, so the exploration pauses.
     if _confirms_ceiling(cohort, update, ceiling):
         capacity = _with_pause(ctx, capacity)
     return replace(capacity, ceiling=ceiling)
@@ -180,8 +211,9 @@ def _with_curves(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> Capacit
 def _update_main_curve(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> _CurveUpdate:
     """Add all runs of a cohort to the main curve, or only the quick ones if the gates share their queue."""
     before = old.curve if curve.is_usable(old.curve) else curve.from_results(old.proven_concurrency, old.ceiling)
-    # Such gates move long runs to the scout, but not quick runs. The scout is the fullest pod, and with its smaller
-    # share of quick runs it would seem slow.
+    # Gates with a shared queue explore by moving runs to one pod, the scout. They move only long runs. The fullest pod
+    # then has the smallest share of quick runs, so a curve of all runs would show a slowdown that does not exist. Only
+    # such gates export the signal `PEER_LINKS`.
     gates_share_queue = ctx.value(SignalName.PEER_LINKS) is not None
     compared_runs = cohort.only_quick_runs() if cohort.quick and gates_share_queue else cohort
     return _CurveUpdate(before, curve.update(before, compared_runs))
@@ -199,7 +231,11 @@ def _update_long_curve(old: Capacity, cohort: Cohort, main_curve: Curve) -> _Cur
 
 
 def _confirms_ceiling(cohort: Cohort, update: _CurveUpdate, ceiling: int) -> bool:
-    """Return whether runs exceeded the ceiling, and "no ceiling" is ruled out and has gained nothing from them."""
+    """Return whether a cohort has tested the ceiling, and the ceiling has held.
+
+    That requires runs above the ceiling. The score of "no ceiling", which is the last one, must also be low enough to
+    rule it out, and must not have risen with this cohort.
+    """
     has_exceeded_ceiling = cohort.levels[-1].concurrency > ceiling
     return has_exceeded_ceiling and update.after.scores[-1] <= min(update.before.scores[-1], -curve.CERTAIN)
 
@@ -214,9 +250,11 @@ def _with_proof(ctx: DecisionContext, capacity: Capacity, long_runs: Cohort) -> 
     variance = curve.variance(curve_of_long_runs)
     scores = proof.update(capacity.proof, ctx.state.recent_runs, long_runs, variance, has_quick=has_quick_runs)
     if ctx.state.backlog is not None:
-        # In a backlog, all runs are equally slow, which is a flat curve too. Scores may then only fall.
+        # In a backlog, runs are equally slow at every concurrency. The proof would conclude that a higher concurrency
+        # does no harm. Its scores may therefore fall during a backlog, but not rise.
         scores = tuple(map(min, scores, capacity.proof or repeat(0.0)))
 
+    # First take back what later run times have contradicted. Then go up through the levels that the scores support.
     still_proven = min(
         max(capacity.proven_concurrency, 1.0), proof.lowest_contradicted_level(scores, curve_of_long_runs)
     )
@@ -227,17 +265,21 @@ def _with_open_calls(ctx: DecisionContext, old: Capacity) -> Capacity:
     """Add the open provider calls of this pass to the knee, unless something outside the pod distorts them."""
     backlog = ctx.state.backlog
     if backlog is not None and (backlog.is_shared or backlog.limit):
-        # Runs wait for a shared bottleneck, which would look like a ceiling. Only the planned runs are kept.
+        # The bottleneck is shared, or the operator has limited the total concurrency because of one. Runs that wait for
+        # a shared database have no open call, which would look like a ceiling in the pod. The evidence is therefore
+        # dropped, and only the runs that a pod is planned for are kept.
         return replace(old, knee=Knee(runs=old.knee.runs))
-    if provider.is_failing(ctx):  # Held calls and the pauses between retries say nothing about the pod.
+    # While the provider fails, calls wait in the gate or between retries. That says nothing about the pod.
+    if provider.is_failing(ctx):
         return old
 
     running = ctx.amount(SignalName.IN_FLIGHT)
+    # If runs have had calls before, a pass with runs and without calls is evidence too.
     expects_calls = running and old.knee.runs
     if not ctx.observation.calls and not expects_calls:
         return old
 
-    # New pods count nothing while they warm up, so the evidence of old pods lasts beyond the rollout.
+    # A new pod counts no calls while it warms up. The counts of old pods therefore dominate beyond the mixed period.
     is_mixed = ctx.now < old.mixed_until + 2 * WARM_UP_SECONDS
     updated = knee.update(old.knee, ctx.observation.calls, ctx.elapsed, is_mixed=is_mixed)
 
@@ -251,6 +293,7 @@ def _with_open_calls(ctx: DecisionContext, old: Capacity) -> Capacity:
 def _runs_fail_unusually(ctx: DecisionContext) -> bool:
     """Return whether clearly more runs fail in the metrics window than in about the last hour."""
     ended = ctx.state.ended
+    # `ended` counts the runs of about the last hour, and those of them that failed.
     tolerated_error_ratio = 2 * ended.failed / max(ended.runs, 1.0)
     runs_in_window = ctx.amount(SignalName.REQUEST_RATE_120) * ctx.policy.window_seconds
     unusual_failures = (ctx.amount(SignalName.ERROR_RATIO) - tolerated_error_ratio) * runs_in_window
@@ -262,7 +305,8 @@ def _after_failures(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     capacity = _with_pause(ctx, capacity)
     if provider.is_failing(ctx):
         return capacity
-    # The agent may have changed without a new version, so old evidence must not outvote new evidence.
+    # The agent may have lost capacity without a new version. Hours of evidence against a ceiling would then outweigh
+    # the new run times, so that evidence is weakened.
     return replace(capacity, curve=curve.reopened(capacity.curve), long_curve=curve.reopened(capacity.long_curve))
 
 
@@ -274,8 +318,10 @@ def _with_pause(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     seconds = FIRST_PAUSE_HORIZONS * cohorts.applied_horizon(ctx)
     last_pause = capacity.pause
     if last_pause is not None:
+        # `at` is the start of a pause, and `value` is its length in seconds.
         longer_seconds = PAUSE_GROWTH * last_pause.value
-        # Without a ceiling, an exploration that has gone well for a while starts from the shortest pause again.
+        # While a ceiling is known, each pause is longer than the last one. Without a ceiling, that holds only if the
+        # last pause was recent. Otherwise the exploration has gone well for a while, and gets the shortest pause.
         is_repeated = capacity.ceiling or ctx.now - last_pause.at < longer_seconds
         if is_repeated:
             seconds = longer_seconds

@@ -1,15 +1,30 @@
 """Up to which concurrency do run times prove that a pod does not slow down?
 
-A concurrency is harmless if the runs that met it were as fast as recent runs that met a lower one. One cohort cannot
-show that: runs that share a CPU slow down together, so each cohort looks flat although the pod is overloaded. The proof
-therefore compares every cohort with the runs of the last few cohorts, the *recent runs*.
+The answer is the *proven concurrency*. The operator may plan a pod for that many runs, so a higher one saves pods. This
+module is the counterpart of `curve`, which looks for a *ceiling*: a concurrency above which runs get slower. That
+`curve` has found no ceiling does not yet prove that there is none.
 
-Each of `LEVELS` has a *score*: the log likelihood of "no ceiling" relative to a ceiling at that level. A positive score
-means that runs above the level were no slower, and a negative score that they were slower. Unlike the scores of
-`curve`, these can have either sign. A level is *cleared* once its score reaches `PLAUSIBLE`.
+A concurrency is harmless if runs at that concurrency are as fast as runs at a lower one. Runs that started together
+cannot show that. If they share a CPU, they all slow down alike, and none stands out although the pod is overloaded.
+This module therefore compares new runs with earlier ones.
 
-Invariant: this module never sets a ceiling. Across cohorts, a provider that slows down looks like one, and may only
-delay the proof. Ceilings come from `curve`, which the provider's speed does not affect.
+Terms:
+
+- A *cohort* is the runs of all pods that started at about the same time. The *recent runs* are those of the last few
+  cohorts.
+- A *level* is a range of concurrencies, named after its upper bound: 1, 2, 3, 4, 5, 6, 8, 10 and so on. A run belongs
+  to the level that its pod was at when the run started.
+- The *horizon* is the time after its start at which a pod reports a run, 60 s by default.
+- The *speed* of a run is the horizon divided by its duration, and 1 if the run fails or outlasts the horizon. Pods
+  report its logarithm, the *log speed*.
+- A *quick run* takes at most a fiftieth of the horizon, such as a cache hit. The proof uses only the other runs, the
+  *long runs*.
+- The *score* of a level is the log likelihood of "no ceiling" relative to a ceiling at that level. It is positive if
+  runs above the level were no slower, and negative if they were slower.
+- A level is *cleared* once its score reaches 3 (`PLAUSIBLE`), which is odds of 20 to 1 that it is not the ceiling.
+
+Invariant: this module never sets a ceiling. If the provider slows down, new runs are slower than earlier ones, just as
+with a ceiling. Slower runs may therefore only delay the proof.
 
 Example: a concurrency of 4 is proven, and recent runs at that concurrency took 10 s. Now the runs at concurrency 6 take
 10 s too. A ceiling at 4 predicts 15 s, and one at 5 predicts 12 s, so the scores of both levels rise. Once both are
@@ -27,8 +42,8 @@ from agentscaler.core.model.observation import NOISE_SIGMAS
 from agentscaler.core.model.state import Curve
 
 RECENT_WEIGHT = 0.8
-"""The share of their weight that the recent runs keep with each new cohort, so they cover about five cohorts. A longer
-memory has more runs to compare with, but the provider's speed changes more within it."""
+"""The share of their weight that the recent runs keep with each new cohort, so they cover about five cohorts. More
+cohorts would give more runs to compare with, but the provider's speed would have more time to change."""
 MIN_RECENT_RUNS = 0.05
 """A level is dropped from the recent runs once its weight has faded to this many runs, which hardly affect a score."""
 MAX_GAIN_PER_RUN = 0.3
@@ -37,7 +52,7 @@ LOG_SPEED_CHANGE = 0.15
 """Two groups of runs differ in speed if their mean log speeds differ by this much, about 16 %, in addition to noise."""
 MIN_LOG_SPEED = 0.3
 """A cohort with a lower mean log speed proves nothing. Its runs take three quarters of the horizon or more, so many of
-them outlast it and hide how slow they are."""
+them outlast the horizon, and their real duration is unknown."""
 
 
 def update(
@@ -45,19 +60,25 @@ def update(
 ) -> tuple[float, ...]:
     """Return the scores with the evidence of one more cohort.
 
+    For each level, the function asks which explains the new runs better: a ceiling at that level, or no ceiling. For
+    example, 30 recent runs at concurrency 4 took 10 s, and the variance is 0.25. If 10 new runs at concurrency 6 also
+    take 10 s, the score of level 4 rises by 2.5. If they take 15 s, it falls by 2.5.
+
     Args:
         scores: The score of each of `LEVELS`; empty before the first cohort.
-        recent: The runs of the last few cohorts.
-        cohort: The new cohort, without its quick runs.
+        recent: The long runs of the last few cohorts.
+        cohort: The long runs of the new cohort.
         variance: The variance of the logarithm of a run's duration.
-        has_quick: Whether the agent also gets quick runs, such as cache hits.
+        has_quick: Whether the agent also gets quick runs.
     """
+    # `squares` is the sum of the squared log speeds. It is 0 if no run's duration is known.
     if not cohort.levels or not cohort.squares:
         return scores
     if len(scores) != len(LEVELS):
         scores = (0.0,) * len(LEVELS)
 
-    # The new evidence against a candidate is the error that the cohort adds to that of the recent runs.
+    # Compute each level's prediction error twice: for the recent runs with the cohort, and without it. The recent runs
+    # have been scored before, so only the difference is new evidence. The last level stands for "no ceiling".
     all_runs = _joined(recent, cohort)
     errors = zip(candidate_errors(all_runs), candidate_errors(recent), strict=True)
     added_errors = [with_cohort - without_cohort for with_cohort, without_cohort in errors]
@@ -66,6 +87,7 @@ def update(
 
     new_scores = []
     for score, added_error in zip(scores, added_errors, strict=True):
+        # The gain is a log likelihood ratio. It is positive if a ceiling at this level predicts worse than no ceiling.
         gain = (added_error - added_error_without_ceiling) / (2 * variance)
         bounded_gain = min(max(gain, -ONE_COHORT), max_gain)
         # The score is bounded too, so that a few cohorts can reverse it.
@@ -76,15 +98,21 @@ def update(
 def _max_gain(
     recent: tuple[Level, ...], cohort: Cohort, all_runs: tuple[Level, ...], variance: float, *, has_quick: bool
 ) -> float:
-    """Return the most that a cohort may add to a score. With 0, it can raise doubts but cannot prove anything."""
+    """Return the most that a cohort may add to a score.
+
+    The result is 0 for a cohort that could give a false proof. Such a cohort can still lower scores.
+    """
     log_speed = _mean_log_speed(cohort.levels)
     runs = _total_runs(cohort.levels)
 
+    # Runs that have become slower prove nothing, whether the pods or the provider slowed them.
     speed_lost = _mean_log_speed(recent) - log_speed if recent else 0.0
     is_slower_than_recent_runs = speed_lost > LOG_SPEED_CHANGE + sqrt(variance / runs)
     if is_slower_than_recent_runs or log_speed < MIN_LOG_SPEED:
         return 0.0
-    # A quick run that a full pod delays no longer counts as quick. It then looks like an unusually fast long run.
+    # Pods tell quick runs from long ones only by their duration. In a full pod, a cache hit may wait 3 s for a thread,
+    # and is then reported as a long run. Beside real long runs of 30 s, it raises the mean speed in full pods, and
+    # would make an overloaded pod look healthy. So nothing is proven while fuller pods seem faster than emptier ones.
     if has_quick and _fuller_pods_seem_faster(all_runs, variance):
         return 0.0
     return min(MAX_GAIN_PER_RUN * runs, ONE_COHORT)
@@ -103,9 +131,10 @@ def _fuller_pods_seem_faster(levels: tuple[Level, ...], variance: float) -> bool
 
 
 def proven_concurrency(scores: tuple[float, ...], previous: float) -> float:
-    """Return the highest harmless concurrency: the first level from `previous` on that is not cleared.
+    """Return the proven concurrency: the first level from the `previous` one on that is not cleared.
 
-    That level may still be the ceiling, but a pod is not slower at its ceiling.
+    For example, levels 4 and 5 are cleared and level 6 is not. The ceiling is then 6 or higher. Runs get slower only
+    above a ceiling, so 6 is harmless in either case.
     """
     candidates = [(level, score) for level, score in zip(LEVELS, scores, strict=False) if level >= previous]
     proven = previous
@@ -118,9 +147,9 @@ def proven_concurrency(scores: tuple[float, ...], previous: float) -> float:
 
 
 def lowest_contradicted_level(scores: tuple[float, ...], curve: Curve) -> float:
-    """Return the lowest level at which both this proof and the curve favor a ceiling, or infinity.
+    """Return the lowest level at which the scores of both this module and `curve` favor a ceiling, or infinity.
 
-    A proof from a few runs can be mere luck, so the proven concurrency returns to this level.
+    A level may have been cleared by a few lucky runs. `learning` therefore lowers the proven concurrency to the result.
     """
     for level, proof_score, curve_score in zip(LEVELS, scores, curve.scores, strict=False):
         curve_favors_ceiling = curve_score > curve.scores[-1] + TIED
@@ -160,7 +189,10 @@ def recent_runs_after(recent: tuple[Level, ...], cohort: Cohort) -> tuple[Level,
 
 
 def for_longer_horizon(recent: tuple[Level, ...], factor: float) -> tuple[Level, ...]:
-    """Convert the recent runs to a horizon that is longer by a factor. Every speed grows by the same factor."""
+    """Convert the recent runs to a horizon that is longer by a factor.
+
+    A speed is the horizon divided by a duration, so every speed grows by the same factor.
+    """
     return tuple(Level(level.concurrency, level.runs, level.log_speed + level.runs * log(factor)) for level in recent)
 
 

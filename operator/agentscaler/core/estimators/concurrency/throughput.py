@@ -1,7 +1,16 @@
 """How many runs arrive, end and succeed per second, and is a difference between two such rates real?
 
-`backlog` and `bottleneck` base their decisions on these measurements. The *goodput* is the number of successful runs
-per second. By Little's law, the *usual load* is the arrivals per second times the usual duration of a run.
+When runs are slow and pile up, the service has a *backlog*. The modules `backlog` and `bottleneck` then test whether
+more pods help, or whether all pods wait for the same dependency. They base that test on these measurements.
+
+Terms:
+
+- The *load* is the running and queued runs of all pods together. `work` has it for the newest scrape, and
+  `ctx.state.work` for each scrape of about the last minute, oldest first.
+- The *goodput* is the number of successful runs per second.
+- The *rate window* is the time that the shortest rates cover, usually 60 s. `REQUEST_RATE_60` and `REQUEST_RATE_120`
+  are the runs that ended per second, over one and two minutes.
+- *Little's law* says that the load equals the arrivals per second times the time that a run stays.
 
 Invariant: two rates count as different only if they differ by more than the random variation of the runs in one rate
 window.
@@ -36,7 +45,8 @@ def arrival_rate(ctx: DecisionContext, work: Work) -> float:
 
 def current_goodput(ctx: DecisionContext, backlog: Backlog) -> float:
     """Return the successful runs per second."""
-    # The error ratio covers a longer window than the last minute. If it matters, the rate has to cover the same runs.
+    # The error ratio covers two minutes by default. While runs time out, it is multiplied by the rate of those two
+    # minutes, so that both describe the same runs. Otherwise the rate of the last minute is more recent.
     matching_rate = ctx.value(SignalName.REQUEST_RATE_120) if runs_time_out(ctx, backlog) else None
     completion_rate = matching_rate or ctx.amount(SignalName.REQUEST_RATE_60)
     return completion_rate * max(1.0 - ctx.amount(SignalName.ERROR_RATIO), 0.0)
@@ -60,13 +70,18 @@ def runs_time_out(ctx: DecisionContext, backlog: Backlog) -> bool:
 
 
 def client_patience_seconds(ctx: DecisionContext, work: Work, backlog: Backlog) -> float:
-    """Return how long clients wait before they disconnect, by Little's law. It is 0 unless runs time out."""
+    """Return how long clients wait before they disconnect, or 0 unless runs time out.
+
+    While runs time out, a run stays about as long as its client waits. For example, a load of 120 runs with 2 arrivals
+    per second means 60 s, by Little's law.
+    """
     arrivals = arrival_rate(ctx, work)
     return work.load / arrivals if arrivals and runs_time_out(ctx, backlog) else 0.0
 
 
 def is_below(ctx: DecisionContext, rate: float, reference: float) -> bool:
     """Return whether a rate of runs is below a reference by more than chance explains."""
+    # Runs end at random, so a count of n runs varies by sqrt(n). Dividing by the window turns that into a rate.
     standard_deviation = sqrt(max(reference, 0.0) / ctx.observation.rate_seconds)
     return rate + NOISE_SIGMAS * standard_deviation < reference
 
@@ -79,7 +94,9 @@ def is_clearly_less(ctx: DecisionContext, goodput: float, reference: float) -> b
 def own_ceiling(ctx: DecisionContext) -> int | None:
     """Return the concurrency ceiling if it certainly lies in the pod itself, else None.
 
-    A ceiling that only the open calls show does not count, because runs that wait for a shared database have no open
-    call either. It is the only kind that sets no worker cap.
+    A *ceiling* is the number of runs above which a pod only gets slower. One kind of evidence for it is that a pod
+    opens no more provider calls as it gets more runs. That kind does not count here, because runs that wait for a
+    shared database have no open call either. It is also the only kind that does not limit the workers, so `worker_cap`
+    is set exactly if there is a ceiling of another kind.
     """
     return worker_cap(ctx) and ceiling(ctx)
