@@ -1,18 +1,21 @@
 """How runs use a pod's memory, how many of them fit, and whether the memory leaks.
 
+A *run* is one request to the agent, and the *workers* are the runs that one pod admits at a time. The operator uses
+these estimates to choose the workers and the replicas so that no pod is OOMKilled.
+
 The memory model. Start with `footprint`:
 
-- `footprint` defines the memory line: a base plus an amount per run.
-- `regression` adds each scrape to that line.
+- `footprint` defines the *memory line*: a pod uses a base amount, plus an amount for each run.
+- `regression` updates that line with each scrape.
 - `growth` notices sooner than the line that all runs have become larger.
-- `response` checks whether memory follows the runs at all.
+- `response` checks whether memory rises and falls with the runs at all.
 
 What fits into a pod:
 
-- `fit` gives the most workers, and `kills` caps them after OOM kills.
-- `crowding` gives the replicas instead, if no worker limit protects the pods.
-- `nesting` gives the runs that a gate may start above its workers.
-- `usage` collects the peaks behind a recommended pod size.
+- `fit` gives the most workers that fit, and `kills` caps them after OOM kills.
+- `crowding` gives the replicas instead, if the operator cannot limit the runs in a pod.
+- `nesting` gives the runs that a gate may start above its workers, when all its runs wait for other runs.
+- `usage` records the highest memory and CPU use, from which the command line recommends a pod size.
 
 Leaks. Start with `leak_detection`:
 

@@ -1,11 +1,18 @@
 """How has the largest pod reached its current memory?
 
-The lowest memory during one metrics window is that window's *floor*. It leaves out garbage and large runs, which come
-and go. A floor becomes a *step* if it is a fixed share of the memory limit above the last step, and steps are removed
-when memory falls back below them. The remaining steps are the *climb*, which `leak_detection` judges.
+A leak shows in the history of a pod's memory. This module keeps that history in a compact form, and `leak_detection`
+judges it.
+
+Time is divided into *windows*, of 2 minutes by default. The lowest memory during a window is its *floor*. The floor
+leaves out garbage and large runs, which come and go. A floor becomes a *step* if it is 2.5 % of the memory limit above
+the last step. Steps are removed when memory falls back below them. The remaining steps are the *climb*.
+
+A `Floor` describes one window: `held_bytes` is its lowest memory, `peak_bytes` its highest, and `runs` the mean runs of
+the busiest pod. If the agent reports a cache, its size is subtracted from all memory, so that it does not look like a
+leak.
 
 Steps are spaced by memory and not by time, so a few dozen of them describe a climb of minutes or of weeks. They need
-only signals that every pass reads anyway.
+only metrics that every decision reads anyway.
 
 Invariant: the steps rise, and no later floor has been more than half a step below any of them.
 
@@ -83,6 +90,8 @@ def _with_sample(
 ) -> tuple[tuple[Floor, ...], Floor]:
     """Return the steps and the window in progress after one more sample."""
     window = climb.window
+    # The window is still in progress: update its lowest and highest memory, and its mean runs. `ctx.passes` is the
+    # number of decisions that this sample stands for, which is 1 unless the service is unused.
     if window is not None and ctx.now - window.at < ctx.policy.window_seconds:
         samples = window.samples + ctx.passes
         return climb.steps, Floor(
@@ -93,6 +102,7 @@ def _with_sample(
             samples=samples,
         )
 
+    # The window is complete, or there was none. This sample starts the next one.
     steps = climb.steps if window is None else _steps_after(climb.steps, window, ctx.target.memory_limit_bytes or 0)
     return steps, Floor(at=ctx.now, held_bytes=held_bytes, runs=runs, peak_bytes=held_bytes)
 
@@ -104,7 +114,8 @@ def _steps_after(old_steps: tuple[Floor, ...], floor: Floor, limit_bytes: int) -
 
     removed = old_steps[len(steps) :]
     if steps and removed:
-        # The highest remaining step remembers the largest fall above it, so that a sawtooth stays recognizable.
+        # Garbage collection makes memory rise and fall repeatedly, and a leak does not. Removing the steps would erase
+        # that difference, so the highest remaining step records the largest fall above it.
         this_fall = removed[-1].held_bytes - floor.held_bytes
         largest_fall = max(this_fall, *(step.fall_bytes for step in (steps[-1], *removed)))
         steps = (*steps[:-1], replace(steps[-1], fall_bytes=largest_fall))

@@ -1,13 +1,25 @@
 """How many concurrent runs fit into a pod's memory?
 
+The answer is the *fit*. It is an upper bound for the *workers*, the runs that a pod admits at a time:
+
     fit = (memory objective - base - smallest cache) / bytes per run, up to the worker cap from OOM kills
 
-The base and the bytes per run come from the memory line in `footprint`, and the cap from `kills`. There are two
-estimates. The *best* one uses the fitted line. The *conservative* one also uses the steepest line that the samples
-allow.
+There are two estimates. The *best* one uses the memory line as it was fitted. The *conservative* one also uses the
+steepest line that is plausible, given the noise of the measurements.
 
 A reserve for an occasional large run is separate, in `fit_with_outlier`. It adds pods instead of removing workers,
 because the other pods need their workers to take over the load of a pod that such a run kills.
+
+Terms:
+
+- The *objective* is the memory that the user wants a pod to stay below, `budget` in the code. The *limit* is the
+  container's memory limit, at which the pod is OOMKilled.
+- The *memory line* is a regression of a pod's memory on its runs (see `footprint`). `line.base` is the memory of an
+  idle pod, and `line.run` the bytes per run. There is no line until the load has varied.
+- The *worker cap*, `pod_limit.max_workers`, is lowered by OOM kills (see `kills`).
+- Memory *follows the runs* if it rises and falls when runs start and end (see `response`).
+- Runs have *grown* if all pods are suddenly well above the line (see `growth`).
+- The *excess* is the most that one pod has recently been above the line, usually because of one large run.
 
 Invariant: workers and cache grow only up to the conservative estimate, and shrink only if the best estimate requires
 it. The gap keeps noise from moving them back and forth.
@@ -55,15 +67,19 @@ def fit(ctx: DecisionContext, *, conservative: bool = False) -> int | None:
         return None
     seen = _seen_to_fit(ctx)
     if conservative:
-        # Runs that grew while the workers shrank also seem to free no memory, so the workers return only in steps.
+        # `seen` rests on memory that stayed the same with fewer runs. That also happens if runs became larger just as
+        # the workers were lowered, and the old workers would then no longer fit. They therefore return by only a
+        # quarter at a time.
         seen = min(seen, ceil(GROWN_FACTOR * ctx.applied_workers))
     return max(estimated, seen)
 
 
 def _seen_to_fit(ctx: DecisionContext) -> int:
-    """Return the recent peak concurrency if memory does not follow the runs, else 0.
+    """Return the most runs that a pod has recently held, if memory does not follow the runs. Otherwise return 0.
 
-    The line may have lowered the workers for memory that runs do not use. This undoes that reduction.
+    The line may have lowered the workers for memory that runs do not use, such as a heap that never shrinks. For
+    example, a pod held 20 runs, now has 5 workers, and uses as much memory as before. The reduction has gained nothing,
+    so 20 runs count as fitting, as far as the memory limit and the worker cap permit.
     """
     largest_bytes = ctx.value(SignalName.MEMORY_MAX_BYTES)
     limit = ctx.target.memory_limit_bytes
@@ -115,7 +131,11 @@ def _runs_if_objective_is_unreachable(ctx: DecisionContext, line: Line) -> float
 
 
 def _fit_without_line(ctx: DecisionContext) -> int | None:
-    """Estimate the fit by charging all of a pod's memory to its runs. That overstates a run, so the result is safe.
+    """Estimate the fit while the bytes per run are unknown, by charging all of a pod's memory to its runs.
+
+    That overstates a run, so the result is safe. For example, a pod with 4 runs uses 400 MiB, and the objective is
+    800 MiB. A run needs at most 100 MiB, so 8 runs are safe. While pods meet the objective on average, this rough
+    estimate never lowers the current workers.
 
     Without a memory objective or limit, only OOM kills cap the fit.
     """
@@ -125,7 +145,8 @@ def _fit_without_line(ctx: DecisionContext) -> int | None:
 
     safe_runs = policy.max if budget is None else _runs_if_all_memory_is_theirs(ctx, budget)
     if budget is not None and safe_runs and ctx.amount(SignalName.MEMORY_MEAN_BYTES) > budget:
-        # Runs may use too much memory. Until a line confirms that, the pod keeps half of its peak concurrency.
+        # Pods exceed the objective, but it is unknown whether runs are the cause. Until a line shows that, this
+        # estimate lowers the workers to no less than half of the most runs that a pod has recently held.
         half_of_peak = min(ctx.state.footprint.response.peak_runs / 2, ctx.applied_workers)
         return int(min(kill_cap, max(safe_runs, half_of_peak)))
 
@@ -151,9 +172,12 @@ def _runs_if_all_memory_is_theirs(ctx: DecisionContext, budget: float) -> int:
 def _has_use_for_more_workers(ctx: DecisionContext) -> bool:
     """Return whether workers should grow although there is no memory line.
 
-    Under a steady load, every favorable scrape would add a worker, so they grow only if that may save a wait or a pod.
-    A recommendation would follow every scrape, so it grows only while runs are queued. So do workers without a memory
-    objective or limit.
+    The estimate without a line changes with every scrape. If workers always grew with it, each scrape with a little
+    less memory would add a worker that nobody needs. They therefore grow only if runs are queued, a pod could be saved,
+    the busiest pod is nearly full, or the load varies.
+
+    If the operator only recommends workers, only queued runs count, because the recommendation would otherwise change
+    with every scrape. The same rule applies without a memory objective or limit.
     """
     if ctx.work is not None and ctx.work.queued > 0:
         return True
@@ -170,7 +194,14 @@ def _may_fill(runs: float, workers: int) -> bool:
 
 
 def fit_with_outlier(ctx: DecisionContext) -> int | None:
-    """Return the most runs that leave room below the memory limit for one large run, or None while that is unknown."""
+    """Return the most runs that leave room below the memory limit for one large run, or None while that is unknown.
+
+    The reserve for that run is the largest of three amounts: the excess that has been seen, a bounded multiple of it
+    for the next large run, and a reserve that fades during the first half hour of a new service.
+
+    For example, 500 MiB are free for runs of 40 MiB, and the excess is 100 MiB. After the first half hour, the reserve
+    is 2.25 * 100 = 225 MiB, so (500 - 225) / 40 rounds down to 6 runs.
+    """
     line = _current_line(ctx)
     limit = ctx.target.memory_limit_bytes
     if line is None or limit is None or ctx.memory_budget_bytes is None:
@@ -179,6 +210,7 @@ def fit_with_outlier(ctx: DecisionContext) -> int | None:
     footprint = ctx.state.footprint
     bytes_for_runs = limit - line.base - min_cache_bytes(ctx)
     full_reserve = TAIL_SHARE * bytes_for_runs
+    # The line gets one sample with each decision, so the number of samples tells how new the service is.
     observed_seconds = footprint.moments.n * ctx.policy.interval_seconds
     reserve_while_new = full_reserve * (1.0 - observed_seconds / TAIL_WARM_UP_SECONDS)
     reserve_for_next_peak = min(TAIL_FACTOR * footprint.excess_bytes, full_reserve)
@@ -193,8 +225,9 @@ def free_bytes(ctx: DecisionContext, workers: int, *, conservative: bool) -> int
     if line is None or budget is None:
         return None
 
-    # If runs have grown, only those in flight count with the larger size. The cause may be a single run, and a cache
-    # that was shrunk for it fills again only slowly.
+    # If runs have grown, only the runs now in flight count with the larger size, and not all workers. The growth may
+    # come from a single run. Shrinking the cache for a whole pod of such runs would evict entries that return only
+    # slowly.
     runs_in_flight = min(ctx.amount(SignalName.IN_FLIGHT_MAX), workers)
     used_by_grown_runs = line.base + runs_in_flight * grown_run_bytes(ctx)
     used_by_full_pod = (base + workers * run_bytes for base, run_bytes in _lines(ctx, line, conservative=conservative))
@@ -248,5 +281,9 @@ def _current_line(ctx: DecisionContext) -> Line | None:
 
 
 def _lines(ctx: DecisionContext, line: Line, *, conservative: bool) -> tuple[Line, ...]:
-    """Return the lines that an estimate has to satisfy. Below the mean concurrency, the steepest one is the lower."""
+    """Return the lines that an estimate has to satisfy.
+
+    The two lines cross at the mean runs per pod. Below that mean, the steepest line predicts less memory than the
+    fitted one, so a conservative estimate needs both.
+    """
     return (line, steepest_line(ctx, line)) if conservative else (line,)

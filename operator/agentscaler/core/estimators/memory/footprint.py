@@ -1,12 +1,22 @@
 """How much memory does a pod use with a given number of runs?
 
-The model is the *memory line*, a least-squares fit through past scrapes:
+The operator needs the answer in order to decide how many runs a pod may admit. The model is the *memory line*, a
+least-squares fit through past scrapes:
 
     bytes of a pod without its cache = base + runs in flight * bytes per run
 
-`Moments` holds the decayed sums of that fit, in which x is the runs per pod and y is the bytes per pod. `regression`
-updates them. Two effects put memory above the line. An occasional large run fills one pod, which is called the *tail*.
-Runs that have *grown* in general fill all pods, which `growth` detects.
+The agent's cache is left out, because its size does not depend on the runs. This module reads the line, and
+`regression` updates it.
+
+Terms:
+
+- A *sample* is the mean runs per pod (x) and the mean bytes per pod (y) at one scrape.
+- The *moments* are the sums from which the line is computed. `n` is the number of samples, `x` and `y` are their sums,
+  and `xx`, `xy` and `yy` are the sums of their products. Old samples lose their weight over about an hour.
+- The *slope* of the line is the bytes per run.
+- The *tail* is how far an occasional large run has put one pod above the line. The operator keeps a reserve for it.
+- Runs have *grown* if all pods are well above the line, for example because prompts got longer (see `growth`).
+- *Garbage* is memory that the agent no longer uses, and that its runtime has not collected yet.
 
 Invariant: the bytes per run are estimated only from a load that varies. Under a steady load, the last estimate stays,
 and only the base follows the measurements. Without such an estimate, there is no line.
@@ -32,8 +42,8 @@ would determine the slope."""
 MIN_RUN_BYTES = 1024.0
 """The smallest slope, in bytes per run. A smaller one is noise, and the slope has to be positive to divide by it."""
 TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
-"""The half-life of the memory reserve for a large run. It is long because such runs are rare, and finite so that one
-old outlier keeps no pods. The worker cap from OOM kills is also lifted after this time without another reduction."""
+"""The half-life of the tail. It is long because large runs are rare, and finite so that one old outlier does not keep
+extra pods forever. `kills` also lifts its cap on the workers after this time without another reduction."""
 GROWN_FACTOR = 1.25
 """Runs have grown if pods use this multiple of what the line predicts. Workers then shrink and pods are added before a
 pod exceeds its objective. A pod that is sized for an objective of 80 % would reach its limit at this factor."""
@@ -70,18 +80,28 @@ def load_varies(moments: Moments) -> bool:
 
 
 def steepest_line(ctx: DecisionContext, line: Line) -> Line:
-    """Return the steepest line that noise or late memory samples may hide. It meets `line` at the mean concurrency.
+    """Return the steepest line that may be the true one. It crosses the fitted `line` at the mean runs per pod.
 
-    A late memory sample belongs to other runs than those counted. That flattens the line, and the more so the shorter
-    the runs are. It does not change how widely memory varies, so the ratio of the standard deviations of memory and
-    runs is an upper bound of the true slope.
+    The operator adds workers only as far as this line permits, because a slope that is too low would cause OOM kills.
+    The fitted slope can be too low for two reasons:
+
+    - Noise. The slope is therefore raised by two standard errors.
+    - Lag. A memory reading is older than the count of runs, so it partly belongs to other runs. The shorter the runs
+      are, the more that flattens the line. The slope is therefore multiplied by 1 + lag / run time.
+
+    The lag does not change how widely memory varies. The standard deviation of the memory divided by that of the runs
+    is therefore an upper bound for the second correction.
+
+    Example: the line is 490 MiB plus 40 MiB per run, and pods have 4 runs on average. If the corrections add 10 MiB per
+    run, the result is 450 MiB plus 50 MiB per run. Both lines give 650 MiB for 4 runs.
     """
     moments = ctx.state.footprint.moments
     slope = ctx.state.footprint.run_bytes or line.run
 
-    # First, allow for the standard error of the slope.
+    # First, add two standard errors of the slope. Under a steady load the divisor would be near 0, so it has a minimum.
     extra_slope = _noise_bytes(moments, slope) / sqrt(max(moments.n * MIN_SPREAD_RUNS**2, run_variation(moments)))
 
+    # Then correct for the lag.
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
     if run_seconds and load_varies(moments):
         slope_without_lag = (slope + extra_slope) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
@@ -131,4 +151,5 @@ def cache_bytes(ctx: DecisionContext) -> float | None:
 
 def grown_run_bytes(ctx: DecisionContext) -> float:
     """Return the bytes per run while runs are confirmed to be larger than the line predicts, else 0."""
+    # `growth` stores the size in `grown.value`, and leaves it at 0 while the growth is only suspected.
     return ctx.state.grown.value if ctx.state.grown else 0.0

@@ -1,8 +1,11 @@
 """Have runs suddenly become larger than the memory line predicts?
 
+The *memory line* is the operator's model of a pod: a base amount, plus an amount for each run, the *slope*. It decides
+how many runs a pod may admit.
+
 The line averages over about an hour. If runs grow at once, for example because prompts got longer, pods would be
 OOMKilled before it has caught up. This module compares the current memory with the line, and gives a larger size per
-run for as long as the two disagree. `footprint.grown_run_bytes` returns the result.
+run for as long as the two disagree. Other modules read that size with `footprint.grown_run_bytes`.
 
 Invariant: one large run is no growth. It fills only one pod, so the other pods have to be above the line too.
 
@@ -33,8 +36,9 @@ few runs cannot disprove it. It ends soon, because it costs workers."""
 def watch_growth(ctx: DecisionContext) -> Sample | None:
     """Return since when runs have been larger than the line predicts, and their size in bytes; None if they are not.
 
-    The size is 0 while the growth is only suspected. Memory and runs may come from different scrapes, so a growth has
-    to be seen again one interval later, unless a pod is already above its objective.
+    The result's `at` is the time, and its `value` is the size. The size is 0 while the growth is only suspected. Memory
+    and runs may come from different scrapes, so one comparison can mislead. A growth is therefore confirmed only if the
+    next decision sees it in a newer scrape, or if a pod is already above its memory objective.
     """
     line = fitted_line(ctx.state.footprint)
     if line is None:
@@ -44,6 +48,7 @@ def watch_growth(ctx: DecisionContext) -> Sample | None:
     measured_bytes = current_run_bytes(ctx, line)
     if not is_urgent:
         measured_bytes *= _correction_for_lull(ctx)
+    # A size that was confirmed earlier shrinks gradually. This is 0 if there is none.
     faded_bytes = grown_run_bytes(ctx) * 0.5 ** (ctx.elapsed / GROWN_HALF_LIFE_SECONDS)
     run_bytes = max(measured_bytes, faded_bytes)
 
@@ -61,14 +66,17 @@ def watch_growth(ctx: DecisionContext) -> Sample | None:
 
 
 def _correction_for_lull(ctx: DecisionContext) -> float:
-    """Return the factor that spreads the memory over the usual number of runs, if fewer are in flight now.
+    """Return a factor of at most 1 for the measured size of a run, in case the runs in flight have just dipped.
 
-    The memory sample may be from before a lull. Divided by the few runs that are left, it would look like larger runs.
+    The memory reading may be from before the dip. Divided by the few runs that are left, it would look like larger
+    runs. For example, the service usually has 40 runs, and now has 20. Runs then seem twice as large, so the factor is
+    0.5.
     """
     running = ctx.amount(SignalName.IN_FLIGHT)
     work = ctx.work
     if not running or work is None or work.queued:
         return 1.0
+    # `sustained_load` is the runs of all pods over the last few scrapes. No more than all workers can be running.
     usual_runs = min(work.sustained_load, ctx.serving_pods * ctx.applied_workers)
     return running / max(running, usual_runs)
 
@@ -85,6 +93,8 @@ def current_run_bytes(ctx: DecisionContext, line: Line) -> float:
 
     run_bytes = (ctx.amount(SignalName.MEMORY_MEAN_BYTES) - line.base - cache) / (running / pods)
     added_run_bytes = run_bytes - line.run
+    # Larger runs are not the cause if uncollected garbage explains the extra memory, or if memory has been seen to stay
+    # the same when runs start and end.
     is_more_than_garbage = added_run_bytes * running / pods > garbage_bytes(ctx, line)
     follows_runs = unresponsive_run_bytes(ctx, added_run_bytes) is None
     return run_bytes if is_more_than_garbage and follows_runs else line.run

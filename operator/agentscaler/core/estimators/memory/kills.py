@@ -1,8 +1,18 @@
 """How far do OOM kills cap the workers?
 
-An OOM kill aborts all runs of a pod. Rare kills cost less than fewer workers would, so the service has a *kill budget*:
-a number of runs that kills may abort. Completed runs add to it. A kill that the budget does not cover lowers the
-*worker cap*, an upper bound on the workers that applies whatever the memory line says.
+The *workers* are the runs that one pod admits at a time. The operator normally sizes them with its estimate of the
+memory per run. An OOM kill shows that the estimate may be too low.
+
+A kill aborts all runs of a pod. Rare kills cost less than fewer workers would, so the service has a *kill budget*: a
+number of runs that kills may abort. Completed runs add to it. A kill that the budget does not cover lowers the *worker
+cap*, an upper bound on the workers that applies whatever the estimate says.
+
+Terms:
+
+- A *pass* is one decision of the operator, every 15 s by default.
+- The *version* of the pods changes with their template, a restart or a resize.
+- In `PodLimit`, `max_workers` is the cap. `killed_at` is the time of the last kill that was counted. `cut_at` and
+  `version` describe the last kill that lowered the cap.
 
 Invariant: the cap is never below one worker, and it is never permanent. Completed runs raise it slowly, a new version
 raises it quickly, and it is lifted after 6 hours without another reduction.
@@ -32,8 +42,8 @@ SLO."""
 KILL_SETTLE_SECONDS = 20.0
 """After workers are reduced, further kills in this period count as the same burst, and do not reduce them again."""
 RECENT_KILL_SECONDS = 300.0
-"""Older kills are ignored, because a pod reports its last kill indefinitely. This time also replaces
-`KILL_SETTLE_SECONDS` if fewer workers reach the pods only through a restart."""
+"""Kills that are older than this are ignored, because a pod reports its last kill indefinitely. This time also replaces
+`KILL_SETTLE_SECONDS` if pods have to restart in order to get fewer workers (`restart_delivery`)."""
 RETEST_SECONDS = 300.0
 """Once all pods have another version or size, the worker cap doubles in this time, until a kill lowers it again. It is
 not lifted at once, because the new version may need as much memory as the old one."""
@@ -43,6 +53,7 @@ def learn_kills(ctx: DecisionContext) -> PodLimit:
     """Charge new OOM kills to the kill budget, and lower the worker cap if the budget does not cover them."""
     old = ctx.state.pod_limit
     earned_runs = KILL_BUDGET * ctx.amount(SignalName.REQUEST_RATE_60) * ctx.elapsed
+    # A killed pod is assumed to have had as many runs as the busiest pod has now.
     runs_per_kill = ctx.value(SignalName.IN_FLIGHT_MAX) or 1
     killed_version = old.version or ctx.target.version
     cap = _recovered_cap(ctx, earned_runs, runs_per_kill, killed_version)
@@ -79,7 +90,9 @@ def _recovered_cap(ctx: DecisionContext, earned_runs: float, runs_per_kill: floa
     if ctx.observation.evaluated_at - old.cut_at > TAIL_HALF_LIFE_SECONDS:
         return NO_CAP
 
-    # The runs that earn the budget for one kill also give back about what one kill takes from the cap.
+    # One kill takes 15 % from the cap, and the cap regains about 15 % in the time that earns the budget for one kill.
+    # For example, a kill aborts 20 runs, and 10,000 completed runs earn that budget. Each 1,000 runs then raise the cap
+    # by 1.5 %.
     recovery = (1.0 - KILL_FACTOR) * earned_runs / max(runs_per_kill, 1.0)
     cap = min(old.max_workers * (1.0 + recovery), NO_CAP)
 

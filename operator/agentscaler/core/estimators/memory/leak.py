@@ -1,12 +1,25 @@
 """How long may a leaking pod stay, and how many runs still fit into it?
 
-`leak_detection` finds the leak, and `sizing.replacement` replaces the pods. This module gives the deadlines. Time is
-counted in *rounds*. One round is one replacement: a new pod starts, reports its first metrics, and the old pod drains.
+The operator can replace a pod that leaks memory before it is OOMKilled. `leak_detection` finds the leak, and
+`sizing.replacement` replaces the pods. This module gives the deadlines. Time is counted in *rounds*. One round is one
+replacement: a new pod starts, reports its first metrics, and the old pod drains.
 
-Memory that levels off looks like a leak until it does. So one old pod, the *kept pod* or *witness*, may stay beside its
-successor and come closer to its limit, to show whether the growth ends. `climb` defines floors and the usable memory.
+A cache that fills up looks like a leak until it is full. If every pod were replaced early, none would ever show the
+difference. So one old pod, the *kept pod* or *witness*, may stay beside its successor and come closer to its limit. If
+it still grows at its deadline, the leak is *proven*.
 
-Invariant: each deadline is the earliest of those for the floor, for the peaks, and for a known heap limit.
+Terms:
+
+- A pod's *floor* is its lowest memory within a short window, and its *peak* is the highest. The *swing* is how far the
+  peaks are above the floor, for example because of garbage.
+- A *step* is a recorded floor. `climb` records one whenever the floor has risen by `STEP_SHARE` of the limit.
+- The *usable memory* is the container's limit, less the part of the agent's cache that cannot be freed.
+- The *ceiling* is a heap limit of the runtime, at which an earlier pod stopped growing and its runs failed.
+- The *memory line* is the operator's usual model of a pod's memory: a base plus an amount per run.
+- The *workers* are the runs that a pod admits at a time. All pods get the same number.
+
+Invariant: a pod has to be gone before the first of three events: its floor gets too high, its peaks get too close to
+the limit, or it nears a known ceiling.
 
 Example: a pod with 1,000 MiB of usable memory is at 650 MiB, and leaks 10 MiB per minute. It should be gone at 750 MiB.
 A round takes 30 s to start a pod, 60 s for its metrics and 30 s to drain, in which the leak adds 20 MiB. The pod has
@@ -35,12 +48,15 @@ PEAK_SHARE = 0.9
 """It should also be gone when its peaks reach this share. If the garbage grows with the heap, the peaks reach the limit
 long before the floor does."""
 WITNESS_SHARE = 0.95
-"""The peaks of the kept pod may reach this share of the usable memory. The closer it gets, the higher the plateau that
-it can reveal, and the greater its risk of an OOM kill."""
+"""The peaks of the kept pod may reach this share of the usable memory. A higher share would recognize harmless growth
+that ends closer to the limit, but raise the risk of an OOM kill."""
 
 
 def lookback_seconds(leak: Leak) -> float:
-    """Return the time over which a single pod has to show the leak before it is replaced."""
+    """Return how far back a pod's memory is compared, to check that this very pod is growing before it is replaced.
+
+    That is half of the time over which the leak was measured.
+    """
     return leak.seconds / 2
 
 
@@ -93,6 +109,10 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     The usual `fit` does not apply, because the memory line describes the average pod of the past, which has far more
     room. The size of a run is only a rough estimate here. The result therefore limits only bursts, and always leaves
     enough workers for the usual load.
+
+    For example, 1,000 MiB are usable, and a run needs 20 MiB. At its last step, the pod had 4 runs and a peak of
+    875 MiB. That leaves 975 - 875 = 100 MiB. With a margin of 25 % per run, 4 more runs fit, so the result is at least
+    8.
     """
     leak = ctx.state.leak
     climb = ctx.state.climb
@@ -119,9 +139,10 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
 def restorable_workers(ctx: DecisionContext) -> int:
     """Return how many of the initial workers even the largest pod has room for, or 0 if that is unknown.
 
-    Workers that a leak has cost should return once the leaking pods are replaced. The usual rules would not raise them:
-    growth with age leaves so much noise in the memory line that its conservative estimate allows no more workers for
-    hours, and a pod that stays large keeps memory above the objective.
+    A leak fills the pods, so the operator lowers their workers. Those workers should return once the leaking pods are
+    replaced. The usual rules would not raise them, for two reasons. Pods of different ages have used very different
+    memory for the same runs, so the memory line stays too uncertain for hours. And a pod that stays large keeps the
+    largest memory above the objective.
     """
     has_kept_pod = ctx.state.leak is not None and ctx.state.leak.kept_pod
     if not ctx.policy.replaces_leaking_pods or has_kept_pod:
@@ -149,7 +170,11 @@ def _round_seconds(ctx: DecisionContext) -> float:
 
 
 def _min_workers_with_kept_pod(ctx: DecisionContext) -> int:
-    """Return the workers per pod that give all pods together as many as the other pods alone would have initially."""
+    """Return the fewest workers per pod that cost the service no capacity while it has a kept pod.
+
+    The kept pod is an extra pod, so each pod can have fewer workers. For example, 3 pods with 8 initial workers admit
+    24 runs. With the kept pod as a fourth, 6 workers each admit as many.
+    """
     other_pods = max(ctx.target.replicas - 1, 1)
     return ceil(_initial_workers(ctx) * other_pods / (other_pods + 1))
 
@@ -159,6 +184,9 @@ def _initial_workers(ctx: DecisionContext) -> int:
 
 
 def _run_bytes(ctx: DecisionContext) -> float:
-    """Return the size of a run, or 0 if it is unknown. Changes between scrapes come first: a leak distorts the line."""
+    """Return the size of a run, or 0 if it is unknown.
+
+    A leak distorts the memory line. The size that the changes from one scrape to the next show is therefore preferred.
+    """
     footprint = ctx.state.footprint
     return moved_bytes_per_run(footprint.response) or footprint.run_bytes or 0.0

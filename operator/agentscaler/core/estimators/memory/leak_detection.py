@@ -1,12 +1,24 @@
 """Do the pods leak memory, and how fast?
 
-A leak is a climb of the largest pod toward its limit that is high enough, long enough and steady. `climb` records the
-steps and defines the usable memory, and `leak_shape` checks the shape. The evidence is mainly a distance in memory, so
-the same rule finds a leak of minutes and one of weeks. If pods may be replaced, the rule is also applied to each pod
-that a larger one hides.
+The operator reports a leak in a condition, and can replace the leaking pods before they are OOMKilled. A leak is growth
+of the largest pod toward its limit that is high enough, long enough and steady. The evidence is mainly a distance in
+memory, so the same rule finds a leak of minutes and one of weeks. If pods may be replaced, the rule is also applied to
+each pod that a larger one hides.
 
-Memory that stops growing disproves a leak, unless runs then fail (see `ceiling`). The level at which it stopped is the
-*plateau*, and growth up to that level is not suspected again.
+Memory that stops growing disproves a leak. The memory at which it stopped is the *plateau*, and growth up to the
+plateau is not suspected again. The exception is a pod whose runs then fail. It has probably reached the heap limit of
+its runtime, the *memory ceiling*, which confirms the leak (see `ceiling`).
+
+Terms:
+
+- A *window* is 2 minutes by default. Its *floor* (`held_bytes`) is a pod's lowest memory in that time, and its *peak*
+  is the highest. The *swing* is how far the peaks are above the floor.
+- A *step* is a floor that is 2.5 % of the limit above the previous step. The *climb* is the sequence of steps. The
+  module `climb` records it, and `leak_shape` checks that it is steady.
+- The *usable memory* is the container's limit, less the part of the agent's cache that cannot be freed.
+- The *pace* of a leak is its growth in bytes per second.
+- The *kept pod* is one old pod that stays while the others are replaced, to show whether its growth ends. If it does
+  not end, or no pod can be kept, the leak is *proven*.
 
 Invariant: a known leak outlasts the pod that showed it, because new pods would leak as well. It ends only if the image
 changes, memory stops growing, or a whole lifetime of a pod passes without a sign of it.
@@ -53,11 +65,13 @@ def learn_leak(ctx: DecisionContext) -> Leak | None:
     """Return the leak that the climb shows, or the known one until it is disproved."""
     known = ctx.state.leak
     usable = usable_bytes(ctx)
+    # A pod that is not the largest may leak too. That needs checking only while no leak is known.
     hidden = _leak_of_hidden_pod(ctx, usable) if known is None else None
 
     # The climb of the largest pod changes only when a window ends, and the next one starts.
     window = ctx.state.climb.window
     has_new_floor = window is not None and window.at == ctx.now and usable > 0
+    # Without new evidence, a known leak stays for as long as the image does.
     if hidden is None and not has_new_floor:
         if known is not None and known.image == ctx.target.image:
             return _with_urgency(ctx, known)
@@ -97,8 +111,9 @@ def _leak_of_largest_pod(ctx: DecisionContext, usable: float) -> Leak | None:
 def _leak_of_hidden_pod(ctx: DecisionContext, usable: float) -> Leak | None:
     """Return the leak of a pod whose climb a large pod that does not grow has hidden.
 
-    The large pod shows a level at which memory may stop. A climb therefore counts only once it has passed that pod, or
-    is close to the limit.
+    The usual metrics show only the largest pod. If that pod stays at 700 MiB, they do not show another pod that grows
+    from 400 MiB. But the growing pod may also stop at 700 MiB, as the large one has. Its climb therefore counts only
+    once it has passed the large pod by a step, or is close to the limit.
     """
     pods = ctx.state.climb.pods or ()
     leaks = {}
@@ -130,8 +145,11 @@ def _is_high_enough(ctx: DecisionContext, steps: tuple[Floor, ...], usable: floa
 def _steady_leak(ctx: DecisionContext, steps: tuple[Floor, ...], usable: float) -> Leak | None:
     """Return the leak that the shortest sufficient climb up to the last step shows, or None if no climb shows one.
 
-    A short climb leaves out what came before the leak, such as the pod's startup. A long one has less noise. So the
-    start moves back step by step.
+    A short climb leaves out what came before the leak, such as the pod's startup. A long one has less noise. The loop
+    therefore tries the latest possible start first, and then each earlier step.
+
+    For example, 1,000 MiB are usable, and the last step is at 650 MiB. The climb has to rise by 250 MiB and last for 5
+    windows. The first start to try is the last step that is at 400 MiB or below, and at least 10 minutes older.
     """
     last = steps[-1]
     bytes_left = usable - last.held_bytes
@@ -153,7 +171,9 @@ def _steady_leak(ctx: DecisionContext, steps: tuple[Floor, ...], usable: float) 
 def _resumed_leak(ctx: DecisionContext, steps: tuple[Floor, ...]) -> Leak | None:
     """Return a new leak if the last step has passed the plateau at which an earlier one had stopped.
 
-    A leak pauses when the traffic does. Its climb is then not steady, and the pod is too full to show a new climb.
+    A leak pauses when the traffic does, for example at night, and the operator may then record a plateau. When the
+    growth resumes, the usual rule would miss it: the climb with its pause is not steady, and the pod has too little
+    memory left for a whole new climb. One step above the plateau is therefore enough.
     """
     if ctx.state.leak is not None or len(steps) < 2:
         return None
@@ -181,6 +201,7 @@ def _with_memory_ceiling(ctx: DecisionContext, leak: Leak | None, usable: float)
     if leak is not None and 0 < leak.ceiling_bytes < floor_bytes - 2 * step_bytes:
         # The pod has grown well beyond the supposed ceiling, so the failures had another cause.
         leak = replace(leak, ceiling_bytes=0.0)
+    # A memory ceiling needs three things: a large pod, failing runs, and growth that has stopped.
     if floor_bytes < SUSPECT_SHARE * usable or not ceiling.fails_like_a_broken_pod(ctx):
         return leak
 
@@ -208,7 +229,11 @@ def _leak_before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], usable:
 
 
 def _is_next_step_overdue(ctx: DecisionContext, leak: Leak, last: Floor, usable: float) -> bool:
-    """Return whether twice the time has passed that the leak needs to rise by a step and show that in a window."""
+    """Return whether the growth seems to have stopped, because the next step is long overdue.
+
+    At its pace, the leak needs some time to rise by a step, and one more window until a floor shows that. The step is
+    overdue after twice that total.
+    """
     if leak.bytes_per_second <= 0:
         return False
     seconds_per_step = STEP_SHARE * usable / leak.bytes_per_second
@@ -237,7 +262,8 @@ def _has_leveled_off(ctx: DecisionContext, leak: Leak) -> bool:
     if not last_step_times:
         return False
 
-    # A kept pod has to give its result sooner, before its successors are due. They would be replaced for nothing.
+    # With a kept pod, half of that time is enough. The result has to come before the newer pods grow large enough to be
+    # replaced. If the growth is harmless, they would be replaced for nothing.
     required_seconds = lookback_seconds(leak) if leak.kept_pod else leak.seconds
     seconds_without_step = ctx.now - max(last_step_times)
     return min(seconds_without_step, _seconds_without_sign(ctx, leak)) > required_seconds

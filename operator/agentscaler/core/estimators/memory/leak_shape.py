@@ -1,5 +1,8 @@
 """Does a climb of memory have the shape of a leak?
 
+The operator can replace pods that leak, so it must not mistake harmless growth for a leak. `leak_detection` passes the
+history of a pod's memory to this module.
+
 A leak rises at a steady pace, whatever the load does. Each kind of harmless growth fails one check:
 
 - Memory that follows the load rises at most in proportion to the runs.
@@ -7,7 +10,14 @@ A leak rises at a steady pace, whatever the load does. Each kind of harmless gro
 - Garbage collection makes memory fall again, and its peaks do not rise.
 - A cache that warms up slows down. The size of a cache that the agent reports has been subtracted already.
 
-`climb` defines steps, floors and the usable memory.
+Terms:
+
+- A *floor* is the lowest memory of a pod within a window of about 2 minutes, and a *peak* is the highest. A `Floor` has
+  them as `held_bytes` and `peak_bytes`, with the mean `runs` of the busiest pod.
+- A *step* is a floor that is clearly above the previous step. The *climb* is the sequence of steps, and its *rise* is
+  the difference between the last and the first one.
+- The *pace* is the growth of memory per second.
+- The *usable memory* is the container's limit, less the part of the agent's cache that cannot be freed.
 
 Invariant: the checks use only shares of the climb's height and duration, so they treat slow and fast leaks alike.
 
@@ -38,8 +48,9 @@ CERTAIN_SHARE = 0.85
 """Above this share of the usable memory, growth is a leak even if it slows down. Too little is left to wait for its
 end."""
 RELIEVED_SHARE = 0.7
-"""This share replaces `CERTAIN_SHARE` for a pod that has been relieved of runs. The operator moves runs away from full
-pods, which hides a part of the growth."""
+"""This share replaces `CERTAIN_SHARE` for a pod that now has clearly fewer runs, which is called *relieved*. The
+operator moves runs away from full pods. The memory that this frees hides a part of the leak, which then seems to slow
+down."""
 RELIEVED_RUNS_SHARE = 0.65
 """A pod has been relieved if its runs have fallen below this share of those at the start of the climb."""
 
@@ -66,7 +77,9 @@ def looks_like_leak(steps: tuple[Floor, ...], usable_bytes: float) -> bool:
 def _load_may_explain(first: Floor, last: Floor, rise: float) -> bool:
     """Return whether additional runs could account for more than half of the rise.
 
-    A leak distorts the memory line, so the size of a run is unknown. All memory is therefore charged to the runs.
+    A leak distorts the estimate of the memory per run, so this check assumes the most that runs could explain: that
+    they use all memory. For example, a pod had 400 MiB with 10 runs, and now has 15 runs. The added runs could explain
+    200 MiB, so a rise of less than 400 MiB is no evidence of a leak.
     """
     run_growth = max(last.runs, 1.0) / max(first.runs, 1.0)
     return first.held_bytes * (run_growth - 1.0) > rise / 2
@@ -85,7 +98,9 @@ def _has_large_fall(steps: tuple[Floor, ...], rise: float) -> bool:
 def _has_flat_peaks(steps: tuple[Floor, ...], rise: float) -> bool:
     """Return whether the peaks have hardly risen with the floors.
 
-    Pods that collect garbage at different times raise the floor of whichever pod is the largest, but not its peaks.
+    The metrics show whichever pod is the largest at each moment. If pods collect their garbage at different times, some
+    pod is always large, so the floor rises without a leak. The peaks stay the same in that case, whereas a leak raises
+    them too.
     """
     middle = len(steps) // 2
     early_peak = max(step.peak_bytes for step in steps[:middle])

@@ -1,11 +1,15 @@
 """How many runs may a gate start above its workers, to end a deadlock of nested runs?
 
-A run is *nested* if another run of the same service has requested it and waits for it. If such waiting runs hold all
-workers, nothing can finish. The gate then starts a few *extra runs* above its limit. Workers are sized for the memory
-objective. Extra runs are rare and brief, so they may use the memory between the objective and the limit.
+The *workers* are the runs that the gate, the sidecar proxy of a pod, admits at a time. A run is *nested* if another run
+of the same service has requested it and waits for it. If such waiting runs occupy all workers, the nested runs stay in
+the queue, and nothing can finish. The gate then starts a few *extra runs* above its workers.
 
-Invariant: workers and extra runs together stay within the memory limit, the worker cap from OOM kills, and the
-concurrency that the agent accepts, as far as each is known.
+This module checks that the pod has memory for them. Workers are sized for the memory objective, such as 80 % of the
+container's limit. Extra runs are rare and brief, so they may use the rest, up to the limit. The size of a run comes
+from the *memory line*, which models a pod's memory as a base plus an amount per run.
+
+Invariant: workers and extra runs together stay within three bounds, as far as each is known: the memory limit, the cap
+that earlier OOM kills have put on the workers, and the concurrency above which the agent refuses runs.
 
 Example: a pod has a limit of 1 GiB, and the memory line is 490 MiB plus 80 MiB per run. It has 4 workers.
 (1,024 - 490) / 80 = 6.7 runs fit below the limit, so the gate may start 2 extra runs.
@@ -34,6 +38,7 @@ def extra_runs(ctx: DecisionContext, workers: int | None) -> int | None:
 
 def _max_runs_in_pod(ctx: DecisionContext, workers: int) -> float:
     """Return the most runs that a pod can hold for a short time without failing."""
+    # Start from the cap that OOM kills have caused. Without kills, it is 1,000.
     max_runs = ctx.state.pod_limit.max_workers
 
     accepted = ctx.state.capacity.accepted

@@ -1,15 +1,21 @@
-"""What does one scrape teach the memory model of `footprint`?
+"""How does one scrape update the model of a pod's memory?
 
-Each scrape gives one sample: the mean runs per pod, and the mean memory per pod without the cache. The sample is added
-to the sums of the memory line, which forget over about an hour. The largest pod also updates the tail, which is the
-most that a pod has recently been above the line.
+The operator decides how many runs fit into a pod with the *memory line*: a pod uses a *base* amount, plus an amount for
+each run, the *slope*. `footprint` computes that line by least squares, and this module supplies its data.
 
-Invariant: a scrape with an unknown value teaches nothing. In particular, a cache of unknown size is never charged to
+Each scrape gives one *sample*: the mean runs per pod (x), and the mean memory per pod without the agent's cache (y).
+The samples are not stored, only their sums, the *moments*: `n` is the number of samples, `x` and `y` are their sums,
+and `xx`, `xy` and `yy` are the sums of their products. Old samples lose their weight over about an hour.
+
+The largest pod also updates the *tail* (`excess_bytes`), which is the most that a pod has recently been above the line.
+The operator keeps a reserve of that size for an occasional large run.
+
+Invariant: a scrape with an unknown value changes nothing. In particular, a cache of unknown size is never charged to
 the runs.
 
-Example: the line is 490 MiB plus 40 MiB per run. Four pods have 20 runs and use 690 MiB on average, so the sample of
-5 runs and 690 MiB lies on the line. The busiest pod has 6 runs, which explain 730 MiB, but the largest pod uses
-830 MiB. The tail becomes 100 MiB, unless it was larger already.
+Example: the line is 490 MiB plus 40 MiB per run. Four pods have 20 runs and use 690 MiB on average, so the sample of 5
+runs and 690 MiB lies on the line. The busiest pod has 6 runs, which explain 730 MiB, but the largest pod uses 830 MiB.
+The tail becomes 100 MiB, unless it was larger already.
 """
 
 from __future__ import annotations
@@ -32,8 +38,9 @@ from agentscaler.core.model.state import LONG_TERM_SECONDS, Footprint, Moments
 from agentscaler.core.model.values import replace
 
 DRIFT_SAMPLES = 16.0
-"""The weight, in samples, with which one scrape rotates the line. The size of a run thus changes sooner than the base.
-Without that, runs that grow slowly would flatten the line, and the next burst would cause OOM kills."""
+"""When `_rotated_toward` changes the slope, one scrape counts as this many samples. The size of a run thus changes
+sooner than the base. Otherwise runs that grow slowly would flatten the line, and the next burst would cause OOM
+kills."""
 
 
 class _Scrape(NamedTuple):
@@ -53,6 +60,8 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
         return footprint
     if ctx.has_worker_limit:
         footprint = _rotated_toward(ctx, scrape)
+    # A pass is one decision. For an unused service, the operator skips passes, and this scrape stands for all of them.
+    # Otherwise `ctx.passes` is 1.
     for _ in range(ctx.passes):
         footprint = _after_one_pass(ctx, footprint, scrape)
     return replace(footprint, response=update_response(ctx, scrape.busiest_runs, scrape.largest_bytes))
@@ -86,7 +95,7 @@ def _read_scrape(ctx: DecisionContext) -> _Scrape | None:
     pods = ctx.amount(SignalName.PODS_REPORTING)
     busiest_runs = ctx.value(SignalName.IN_FLIGHT_MAX)
     if busiest_runs is None and not ctx.has_worker_limit:
-        # Such pods may export no gauge of their runs. Only the mean is known then.
+        # Pods without a worker limit may export no gauge of their runs. The mean then stands in for the busiest pod.
         pods = pods or ctx.serving_pods
         busiest_runs = running / pods
     if busiest_runs is None or pods < 1:
@@ -112,10 +121,16 @@ def _bytes_above_line(ctx: DecisionContext, scrape: _Scrape, line: Line) -> floa
 
 
 def _rotated_toward(ctx: DecisionContext, scrape: _Scrape) -> Footprint:
-    """Rotate the line about its base toward the current memory, as if all earlier runs had been resized.
+    """Move the slope toward what the current scrape shows, and keep the base. That *rotates* the line.
 
-    Runs that grow slowly get fewer workers and more pods, so a pod uses as much memory with three runs as it did with
-    eight. The samples alone would then suggest that runs use no memory, and that any number of them fits.
+    Plain regression fails if runs grow slowly. The operator then lowers the workers, so a pod uses as much memory with
+    three runs as it earlier did with eight. The best line through such samples is flat, which would mean that any
+    number of runs fits. This function therefore explains a difference from the line by a changed size of the runs. It
+    rewrites the sums as if all earlier runs had had the new size.
+
+    Example: the line is 490 MiB plus 40 MiB per run, so a pod with 8 runs should use 810 MiB. Pods use 891 MiB, which
+    is 10 % more. If that exceeds the memory objective, the slope rises at once by 81 / 8 = 10 MiB. Otherwise it rises
+    by only a part of 10 %: with 144 earlier samples, by 40 * 0.1 * 16 / (144 + 16) = 0.4 MiB.
     """
     footprint = ctx.state.footprint
     moments = footprint.moments
@@ -127,17 +142,22 @@ def _rotated_toward(ctx: DecisionContext, scrape: _Scrape) -> Footprint:
     # The ratio of measured to predicted memory is bounded, so that one scrape cannot move the line far.
     predicted_bytes = line.base + line.run * runs
     ratio = min(max(scrape.mean_bytes / predicted_bytes, 1.0 / GROWN_FACTOR), GROWN_FACTOR)
-    # What each run would have to add for the line to explain that ratio, apart from garbage.
+    # The bytes that each run would have to add for the line to explain that ratio. Memory that may only await garbage
+    # collection is not charged to the runs.
     missing_run_bytes = (ratio - 1.0) * (line.base / runs + line.run) - garbage_bytes(ctx, line) / runs
 
+    # The budget is the memory objective in bytes. `unresponsive_run_bytes` is None unless memory has been seen to stay
+    # the same when runs start and end.
     budget = ctx.memory_budget_bytes
     is_urgent = missing_run_bytes > 0 and bool(budget and scrape.mean_bytes > budget)
     if is_urgent and unresponsive_run_bytes(ctx, line.run + missing_run_bytes) is None:
-        # Workers are about to shrink, so the line follows at once. A negative covariance would absorb a part of the
-        # rotation, so it is raised to zero first.
+        # Pods exceed the objective and workers are about to shrink, so the slope takes the whole difference at once. If
+        # the old samples have a negative slope, that would cancel a part of the increase. `xy` is therefore first
+        # raised to the value at which their slope is zero.
         added_run_bytes = missing_run_bytes
         product_sum = max(moments.xy, moments.x * moments.y / moments.n)
     else:
+        # Nothing is urgent, so the slope moves by only a part of the relative difference.
         added_run_bytes = line.run * (ratio - 1.0) * DRIFT_SAMPLES / (moments.n + DRIFT_SAMPLES)
         product_sum = moments.xy
 

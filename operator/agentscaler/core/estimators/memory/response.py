@@ -1,9 +1,13 @@
-"""Does memory follow the runs at all?
+"""Does a pod's memory rise and fall with its runs at all?
 
-Some memory looks as if runs used it, but ending a run does not free it: a heap or a page cache that grows slowly, or
-memory that is never returned. New pods also hold less than old ones. All of these mislead the memory line, and fewer
-workers would not help. This module therefore looks only at the changes from one scrape to the next, which slow effects
-do not reach. It compares how far the memory of the largest pod moves with how far the runs of the busiest pod move.
+The operator lowers the workers, the runs that a pod admits, when memory is short. It takes the size of a run from the
+*memory line*, a regression of memory on runs over about an hour (see `footprint`). That line can blame runs for memory
+that ending a run does not free: a heap or a page cache that grows slowly, or memory that is never returned. That new
+pods hold less than old ones misleads it too. Fewer workers would then cost pods, and free no memory.
+
+This module is a second opinion. It looks only at the changes from one scrape to the next, in which slow effects hardly
+show. It compares how far the memory of the largest pod *moves*, up or down, with how far the runs of the busiest pod
+move. If memory moves far less than the line predicts, it is *unresponsive*: it does not *follow* the runs.
 
 Invariant: memory counts as unresponsive only after the runs have actually changed. A steady load is no evidence.
 
@@ -28,15 +32,20 @@ a wrong conclusion lets too many runs into a pod."""
 HALF_LIFE_SECONDS = 180.0
 """The changes lose half of their weight in this time, so the conclusion rests on the last few minutes."""
 HALF_LIFE_RISE = 0.1
-"""They also lose half of their weight whenever memory rises by this share. Evidence holds only for the level at which
-it was seen, because runs that have grown may respond differently."""
+"""The changes also lose half of their weight whenever memory rises by this share. The rise may mean that runs have
+become larger, and what was seen of the smaller runs then no longer applies."""
 COLLECTED_SHARE = 0.15
 """Memory that falls by this share between two samples, although the runs did not fall, was garbage. Smaller falls are
 treated as noise."""
 
 
 def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> MemoryResponse:
-    """Record how the runs of the busiest pod and the memory of the largest pod have changed since the last sample."""
+    """Record how the runs of the busiest pod and the memory of the largest pod have changed since the last sample.
+
+    The squares of both changes are added to two decaying sums, so that a rise and a fall do not cancel. The square root
+    of the ratio of those sums is the bytes that move per run. For example, changes of +4 and -4 runs with +8 and -8 MiB
+    give sqrt(128 / 32) = 2 MiB.
+    """
     old = ctx.state.footprint.response
     sampled_at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
     sample = (sampled_at, runs, held_bytes)
@@ -48,16 +57,22 @@ def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> Mem
     samples = old.samples
     run_squares = old.run_squares
     byte_squares = old.byte_squares
+    # Only a new memory reading adds a change. Two decisions in a row can see the same reading.
     if sampled_at > previous_at:
         seconds = sampled_at - previous_at
         risen_share = max(byte_change, 0.0) / max(held_bytes, 1.0)
+        # A gap in the metrics counts as at most a minute per decision, so it does not erase the evidence. `ctx.passes`
+        # is the number of decisions that this call stands for. It and `sample_weight` are 1 unless the service is
+        # unused.
         fading_seconds = min(seconds, ctx.passes * RATE_SECONDS)
         old_weight = 0.5 ** (fading_seconds / HALF_LIFE_SECONDS + risen_share / HALF_LIFE_RISE)
         samples = old_weight * samples + ctx.sample_weight(old_weight)
         byte_squares = old_weight * byte_squares + byte_change * byte_change
         run_squares = old_weight * run_squares + run_change * run_change
         if ctx.observation.signal(SignalName.IN_FLIGHT).derived:
-            # Runs that are derived from a rate are smooth. Add the random changes that the real runs had.
+            # Without a gauge, the runs in flight are computed from the rate of completed runs. That value is smooth,
+            # although the real runs varied at random and moved the memory. Add an estimate of that variation. It is
+            # larger the more runs there are, and the more of them have ended between the two readings.
             run_squares += runs * seconds / (seconds + ctx.amount(SignalName.SERVICE_TIME))
 
     collected_garbage = run_change >= 0 and -byte_change > COLLECTED_SHARE * previous_bytes

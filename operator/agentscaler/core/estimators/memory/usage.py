@@ -1,7 +1,16 @@
 """How much memory and CPU have the pods of the current image used?
 
-A recommended pod size has to cover these peaks. This module also records whether memory is still growing, because a
-recommendation would then be too small, and the plateau at which a suspected leak has ended.
+The command line recommends resource requests and limits for the agent container (see `explanation.pod_size`). This
+module collects the evidence for that in `Usage`. It runs in each *pass*, which is one decision of the operator, and
+records four things:
+
+- The *peaks*: the highest memory of any pod, and the highest CPU use of an average pod. The recommended size has to
+  cover them. They decay slowly, so that an old peak does not count forever.
+- The memory limit at which a pod was last OOMKilled. The recommended limit has to be higher.
+- Whether memory is still growing, because a size that covers today's peak would then be too small. Fast growth shows in
+  the peak. Slow growth shows in the *floor*, the lowest memory of the largest pod within 20 minutes.
+- The *plateau*: the memory at which growth that looked like a leak has stopped, as when a cache is full.
+  `leak_detection` reads it, so that it does not report the same growth in the next pod.
 
 Invariant: the evidence belongs to one image. A new image starts without any, and the pods of the old image add none.
 
@@ -29,14 +38,17 @@ FLOOR_SECONDS = 1200.0
 """The length of a period whose lowest memory is recorded as its *floor*. The floor leaves out garbage and large runs,
 which come and go within such a period."""
 TREND_FLOORS = 3
-"""The number of successive floors that have to rise for a trend. They span the hour that a recommendation needs."""
+"""The number of successive floors that are compared for a trend. Together they span an hour, which is also how long
+pods have to be measured before there is a recommendation."""
 FLOOR_STEP = 1.002
-"""The factor by which each of these floors has to exceed the one before. It is tiny, in order to show a leak that is
-small beside the heap, and that takes hours to raise the peak by `GROWTH_STEP`."""
+"""The factor by which each of these floors has to exceed the one before. It is tiny, so that a slow leak shows. For
+example, a leak of 10 MiB per hour in a pod of 1,000 MiB needs ten hours to raise the peak by `GROWTH_STEP`, but it
+raises each floor by 0.3 %."""
 
 
 def trends_upward(usage: Usage) -> bool:
-    """Return whether the floor of memory has risen throughout the last complete periods."""
+    """Return whether each of the last complete floors is higher than the one before, as with a slow leak."""
+    # The last entry belongs to the period in progress, and may still fall.
     complete_floors = usage.floors_bytes[:-1]
     if len(complete_floors) != TREND_FLOORS:
         return False
@@ -53,8 +65,11 @@ def learn_usage(ctx: DecisionContext) -> Usage:
 
     decay = 0.5 ** (ctx.elapsed / PEAK_HALF_LIFE_SECONDS)
     peak_bytes = max(old.peak_bytes * decay, largest_bytes)
+    # `grown_bytes` is the peak when it last rose by `GROWTH_STEP`. `grown_seconds` is the value of `seconds`, the total
+    # measured time, at that moment. The recommendation reads from it for how long memory has not grown.
     has_grown = peak_bytes >= GROWTH_STEP * old.grown_bytes
     cores = _smoothed_cores_per_pod(ctx, old)
+    # A leak is proven once its growth is taken never to end. An earlier plateau is then forgotten.
     has_proven_leak = ctx.state.leak is not None and ctx.state.leak.is_proven
     return Usage(
         image=old.image,
@@ -75,7 +90,8 @@ def _without_measurement(ctx: DecisionContext, old: Usage, largest_bytes: float)
     """Record only an OOM kill and a new peak, in a pass without memory metrics, without ready pods, or in a rollout."""
     # A kill counts without metrics too, because a pod that is killed at startup is never scraped.
     killed_bytes = _limit_at_last_kill(ctx, old)
-    # Old pods say nothing about a new image. If this image has been measured before, the old pods run it too.
+    # During a rollout, the largest pod may still run the old image, and must not set the peak of the new one. If the
+    # image already has measured time (`old.seconds`), the rollout has not changed the image, so every pod counts.
     peak_bytes = max(old.peak_bytes, largest_bytes) if old.seconds else old.peak_bytes
     if killed_bytes == old.killed_bytes and peak_bytes == old.peak_bytes:
         return old
@@ -84,17 +100,24 @@ def _without_measurement(ctx: DecisionContext, old: Usage, largest_bytes: float)
 
 def _limit_at_last_kill(ctx: DecisionContext, old: Usage) -> float:
     """Return the current memory limit if a pod has just been OOMKilled, else the limit at the last kill."""
+    # `kills` stores the time of the newest kill that it has seen. It runs after this module, so a later kill is new.
     counted_until = ctx.state.pod_limit.killed_at
     has_new_kill = any(pod.killed_at is not None and pod.killed_at > counted_until for pod in ctx.target.pods)
     return float(ctx.target.memory_limit_bytes or 0) if has_new_kill else old.killed_bytes
 
 
 def _smoothed_cores_per_pod(ctx: DecisionContext, old: Usage) -> float:
-    """Return the moving average of the CPU use of an average pod."""
+    """Return the moving average of the CPU use of an average pod.
+
+    Each pass moves the average a part of the way to the current value. With a pass every 15 s, that part is
+    15 / 300 = 5 %. If the average is 0.2 cores and pods now use 1.2, it becomes 0.25.
+    """
     total_cores = ctx.value(SignalName.CPU_CORES)
     if total_cores is None:
         return old.cores
-    # Each pass closes the same share of the remaining distance. A later pass therefore counts less than the first.
+    # `ctx.passes` is normally 1, and so is `effective_passes`. For an unused service, the operator skips passes, and
+    # one call makes up for several. Each of them would have moved the average by 5 % of the remaining distance, so two
+    # passes count as 1 + 0.95 = 1.95.
     share_per_pass = min(ctx.elapsed / ctx.passes / CPU_SMOOTHING_SECONDS, 1.0)
     effective_passes = ctx.sample_weight((1.0 - share_per_pass) ** ctx.passes)
     distance = total_cores / ctx.target.ready_replicas - old.cores
