@@ -1,4 +1,8 @@
-"""Buffering of request bodies, so that a call can be retried."""
+"""Buffers the request bodies of the agent's calls to model providers, so that the egress proxy can retry them.
+
+A body can be read from the agent's connection only once, so a retry needs a copy. All copies share a fixed number of
+bytes. A body that does not fit is still forwarded, but cannot be sent a second time.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ class BufferPool:
 class Body:
     """A request body. It uses the pool until its context ends, or until `release`.
 
-    A body that does not fit into the pool stays with its sender, and can be forwarded once.
+    If the body does not fit into the pool, its unread part is streamed from the agent's connection during the attempt.
 
     Attributes:
         content: The part that has been buffered.
@@ -69,7 +73,8 @@ class Body:
         if self._length is None:
             await self._buffer_unknown_length()
         elif self._length <= MAX_BODY_BYTES and not self.lacks_space:
-            # Reserving all of it first keeps concurrent uploads from using up the pool with useless beginnings.
+            # Reserve the whole size first. Otherwise concurrent uploads could fill the pool with partial bodies, none
+            # of which could be retried.
             self._charge(self._length)
             self.content = bytearray(self._length)
             filled = 0
@@ -100,6 +105,7 @@ class Body:
         self.can_be_sent = False
 
     async def _buffer_unknown_length(self) -> None:
+        """Read a chunked body until it ends, the pool is full, or it exceeds the maximum size."""
         while self._pool.free_bytes > 0 and len(self.content) <= MAX_BODY_BYTES:
             piece = await anext(self._unread, None)
             if piece is None:

@@ -1,5 +1,8 @@
 """Derives from a provider call's headers how long the gate may hold it.
 
+To *hold* a call means that the gate's egress proxy keeps the agent waiting and retries the call, instead of returning
+the provider's error. A hold is useless once the agent's SDK has timed out.
+
 Question: how long will the agent's SDK wait for this call? The answer also shows whether a disconnect was a timeout.
 
 Invariant: the gate holds a call for at most half of its stated timeout, which leaves the other half for the response.
@@ -23,8 +26,11 @@ from agentscaler_runtime.deadline import Deadline, earliest
 HOLD_SECONDS: Final = 60.0
 """Maximum hold time for calls that do not state their timeout."""
 FIRST_ATTEMPT_SECONDS: Final = 30.0
-"""Maximum hold time of an SDK's first attempt. SDKs do not state their retry limit. A client with retries left sends
-the call again and is then held in full. A client with none gets the error, and can fall back to another model."""
+"""The longest hold of an SDK's first request for a call.
+
+SDKs do not state whether they will retry. One with retries left sends the call again after the error, and that request
+gets the full hold. One without passes the error to the agent, which can then fall back to another model.
+"""
 HANDSHAKE_SECONDS: Final = 2.0
 """Maximum hold time of a WebSocket handshake. Clients wait about 10 s for it, and may fall back to HTTP."""
 MAX_HOLD_HEADER: Final = "X-Agentscaler-Max-Hold"
@@ -42,21 +48,25 @@ _TIMED_OUT_SHARE: Final = 0.95
 
 
 class CallTimeout:
-    """The SDK's timeout for one call, measured from the call's arrival. `max_hold_seconds` replaces the default hold.
+    """The SDK's timeout for one call, measured from the call's arrival, and the limits on the hold that follow from it.
+
+    Args:
+        headers: The headers of the call.
+        max_hold_seconds: The value of `spec.gate.maxHoldSeconds`, or None for the default.
 
     Attributes:
-        seconds: The timeout, if the client has stated it.
-        limit: The end of the longest hold. The SDK's retries after it are not held again.
-        release: An earlier end of the hold, at which the client gets the provider's own response even if the breaker
-            is open. Unlike after `limit`, the client's retry is held again.
-        asks_for_hold: Whether the client has stated how long the call may be held.
-        is_capped: Whether `max_hold_seconds` limits the hold, and the client has stated no limit of its own.
-        connect_seconds: How long the client would wait for a connection by default.
-        sdk_may_retry: Whether this is an SDK's first attempt, and the client has not asked for a hold.
-        is_only_attempt: Whether the client is one of Google's SDKs, which by default do not retry.
+        seconds: The timeout, if the SDK has stated it.
+        limit: The end of the longest hold. If a hold lasts until then, the SDK's retries are not held again.
+        release: The end of a shorter hold, for an SDK's first request or one with `MAX_HOLD_HEADER`. The SDK then gets
+            the provider's own response, even if the circuit breaker is open. Its retry is held again.
+        asks_for_hold: Whether the call has `MAX_HOLD_HEADER`.
+        is_capped: Whether the user has set `max_hold_seconds`, and the call has no `MAX_HOLD_HEADER`.
+        connect_seconds: How long the SDK would wait for a connection by default.
+        sdk_may_retry: Whether this is an SDK's first request for the call, and it has no `MAX_HOLD_HEADER`.
+        is_only_attempt: Whether the call is from one of Google's SDKs, which by default do not retry.
 
     Raises:
-        ValueError: The client's limit on the hold time is invalid.
+        ValueError: The value of `MAX_HOLD_HEADER` is invalid.
     """
 
     def __init__(self, headers: Mapping[str, str], max_hold_seconds: float | None = None) -> None:
@@ -95,7 +105,11 @@ class CallTimeout:
         return self.seconds is not None and time.monotonic() - self._timer_started_at >= _TIMED_OUT_SHARE * self.seconds
 
     def needs_restart(self, answer_seconds: float) -> bool:
-        """Return whether a response that takes this long fits into the timeout, but not into the rest of it."""
+        """Return whether a response that takes `answer_seconds` fits into the timeout, but not into what is left of it.
+
+        The SDK should then send the call again, which restarts its timer. For example, with a timeout of 60 s and
+        responses that take 40 s, that is so once the call has been held for more than 20 s.
+        """
         if self.seconds is None:
             return False
         slack_seconds = self.seconds - answer_seconds

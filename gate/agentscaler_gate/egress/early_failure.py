@@ -1,14 +1,17 @@
-"""Decides whether a call that is not held may fail before its timeout. Pure: the caller supplies the time.
+"""Decides whether the egress proxy may fail a provider call before its timeout. Pure: the caller supplies the time.
 
-Question: does the agent handle an *early failure*? While a provider hangs, the gate closes the connection of such a
-call at once, so that the agent can fall back without waiting. No response can make an SDK raise its timeout error. A
-closed connection raises the base class of that error, which most agents catch. An agent that catches only timeouts
-would fail its run, and must get real timeouts.
+This concerns the calls that `spec.gate.neverHold` names. The proxy does not retry them, because the agent has a
+fallback of its own. While their provider hangs, the proxy closes the agent's connection at once, so that the agent can
+fall back without waiting for its timeout. That is an *early failure*.
+
+Question: does the agent handle an early failure? Its SDK raises a connection error, which is the base class of its
+timeout error, and most agents catch that. An agent that catches only timeouts would fail its run (the agent request),
+so it must get real timeouts. The gate detects such an agent by runs that fail right after an early failure.
 
 Invariant: early failures stop for a day as soon as more than about one in ten of them is followed by a failed run.
 
-Example: 12 calls fail early, which earns 12 credits. A run fails just after one of them, which leaves 2. If another run
-does so before the credit is back at 10, early failures stop.
+Example: each early failure earns 1 *credit*, and each run that fails right after one costs 10. After 12 early failures
+and one failed run, 2 credits are left. If another run fails before the credit is back at 10, early failures stop.
 """
 
 from __future__ import annotations
@@ -18,13 +21,13 @@ from dataclasses import dataclass
 from typing import Final
 
 SUSPENDED_SECONDS: Final = 86_400.0
-"""How long early failures stop. Each new attempt would cost a run, and the agent's code does not change in a pod."""
+"""How long early failures stop. It is long, as each new try would fail a run, and a pod's code does not change."""
 _REACTION_SECONDS: Final = 1.0
 """A run that fails within this time after an early failure is taken to have failed because of it."""
 _RUN_COST: Final = 10
 """The credit that such a run costs. Each call earns 1, so one run in ten may fail for another reason."""
 _MAX_CREDIT: Final = 20
-"""The most credit that can be saved, which pays for two failed runs. A long good record must not hide a change."""
+"""The most credit that can be saved. It pays for two failed runs, so that a long good record cannot hide many more."""
 
 
 @dataclass(slots=True)

@@ -1,4 +1,13 @@
-"""The prompts that have just got an error which a prompt can cause. It limits how often the gate repeats one."""
+"""Finds the prompts that a provider cannot process, so that the egress proxy stops retrying them.
+
+Question: does status 500 or 502 mean an outage, or is this one prompt at fault? The status is *ambiguous*. Retries help
+in an outage, but only waste calls on a bad prompt.
+
+Invariant: a prompt is blamed only if it has failed repeatedly, and another call has succeeded since its first failure.
+
+Example: a prompt gets 500 seven times while other calls succeed, so the proxy returns the error to the agent. If 3 of
+the last 20 successes had first got such an error too, the provider fails at random, and the prompt is not blamed.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +22,7 @@ from cachetools import TTLCache
 AMBIGUOUS_STATUSES: Final = (500, 502)
 """Statuses that an outage or the prompt itself can cause. With 429, 503 and 529, a provider reports its own state."""
 MAX_SERVER_ERRORS: Final = 7
-"""The gate retries no prompt that has failed this often beside calls that succeed. An SDK's two retries make it 9."""
+"""The gate stops retrying a prompt after this many failures. With an SDK's own two retries, it is sent 9 times."""
 REMEMBER_SECONDS: Final = 60
 """For how long after its last failure a prompt is remembered. It outlasts the pauses between an SDK's retries."""
 MAX_PROMPTS: Final = 2_000
@@ -21,8 +30,11 @@ MAX_PROMPTS: Final = 2_000
 RECENT_SUCCESSES: Final = 20
 """How many successes show whether a provider fails at random. Fewer are noise, and more would outlast an outage."""
 CURES_IN_AN_OUTAGE: Final = 3
-"""If this many of them needed a retry, the provider fails at random. A pod with few calls would need minutes for more,
-and give up sound prompts meanwhile. A provider that fails 1 % of the attempts reaches it 0.1 % of the time."""
+"""If this many of the recent successes had first got an ambiguous error, the provider fails at random.
+
+With a higher number, a pod with few calls would need minutes to notice that, and would give up valid prompts meanwhile.
+A healthy provider that fails 1 % of the attempts reaches this number only 0.1 % of the time.
+"""
 
 
 @dataclass(slots=True)
@@ -33,7 +45,9 @@ class _Failures:
 
 
 class Cures:
-    """Which recent successes of one target followed an ambiguous error. A prompt that always fails is never among them.
+    """Records which recent successes of one model were *cures*: successes of a prompt that had got an ambiguous error.
+
+    A bad prompt never succeeds, so a cure shows that the provider was at fault.
 
     Attributes:
         last_at: When the latest such success came.
@@ -69,9 +83,13 @@ class FailingPrompts:
         return bool(self._failures)
 
     def failed(self, prompt: Hashable, sent_at: float, now: float, *, is_probe: bool = False) -> None:
-        """Record an ambiguous error. That of an open breaker's probe is remembered, but an outage explains it.
+        """Record an ambiguous error of an attempt that was sent at `sent_at`.
 
-        Concurrent attempts count once. Many clients can send the same prompt, and errors return before any success.
+        Two kinds of error do not raise the prompt's count:
+
+        - The error of a *probe*, which is an attempt that tests an open circuit breaker. The outage explains it.
+        - The error of an attempt that was sent before the last counted error. Many runs can send the same prompt at
+          once, and errors return faster than successes, so a single burst would otherwise use up the prompt's attempts.
         """
         failures = self._failures.get(prompt) or _Failures(first_at=now, last_at=sent_at)
         if sent_at >= failures.last_at and not is_probe:

@@ -1,4 +1,12 @@
-"""URLs in response headers at which a call continues: redirects and resumable uploads."""
+"""Keeps redirects and resumable uploads working behind the gate's egress proxy.
+
+The agent calls `http://PROXY/NAME/...`, and the proxy forwards the call to the provider with that name. A response can
+name a URL at which the call continues. If that URL is the provider's, the proxy rewrites it, so that the next request
+passes through the proxy too.
+
+Example: the provider `openai` has the base URL `https://api.openai.com`. The header `Location: /v1/files/1` reaches the
+agent as `http://127.0.0.1:15081/openai/v1/files/1`. A URL on another host still names that host.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +20,9 @@ from yarl import URL
 from agentscaler_gate.egress.upstream import Upstream
 
 _UPLOAD_HEADER: Final = "X-Goog-Upload-URL"
+"""The response header in which Google's API names the URL for the content of a resumable upload."""
 _MAX_UPLOADS: Final = 1_024
+"""The most upload URLs that are remembered, which bounds the memory."""
 
 
 class FollowUps:
@@ -41,8 +51,10 @@ class FollowUps:
     def upload(self, path_and_query: str) -> tuple[Upstream, URL] | None:
         """Return the provider and URL of an upload that arrives without a provider's name, if it is known.
 
-        @google/genai replaces the host of an upload URL with that of its base URL. Behind a company gateway, it thus
-        sends the file to the gateway's host, although the upload URL names Google.
+        The SDK @google/genai replaces the host of an upload URL with the host of its base URL, which here is the egress
+        proxy. If `rewrite` has left the URL unchanged, as it does when the provider is a company's gateway, the request
+        therefore arrives without the prefix `/NAME`. Without the proxy, the SDK would have sent it to the gateway's
+        host, so the proxy sends it there too.
         """
         upstream = self._uploads.get(hash(path_and_query))
         return None if upstream is None else (upstream, URL(f"{upstream.base.origin()}{path_and_query}", encoded=True))

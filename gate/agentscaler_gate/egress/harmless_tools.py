@@ -1,7 +1,13 @@
-"""The tools with which a model call changes nothing while the provider serves it. No I/O.
+"""Checks whether the tools of a model call allow the egress proxy to retry that call. No I/O.
 
-A provider can run a tool before the model's next turn fails, so a second attempt would run it again. Providers keep
-adding tools. A tool is therefore harmless only if its kind is listed here.
+A model call lists the tools that the model may use. The provider runs some kinds of tool itself, and the call can fail
+after one has run. A retry would then run that tool again. A tool is *harmless* if that cannot change anything: the
+agent runs it, it only reads or computes, or it runs code in a new sandbox without a network.
+
+Invariant: a tool is harmless only if its kind is listed here, because providers keep adding tools.
+
+Example: a call with `"tools": [{"type": "function", ...}, {"type": "web_search"}]` may be retried. With a further tool
+of the type `mcp`, it may not.
 """
 
 from __future__ import annotations
@@ -25,7 +31,7 @@ _RUN_BY_CLIENT: Final = frozenset(
         *("browsertoolset", "computer", "computertoolset", "computeruse", "computerusepreview"),
     }
 )
-"""The model only asks for these in its response. Like all kinds, they lack case, underscores and version dates."""
+"""Tools that the agent runs after the response. All kinds are in lower case, without underscores and version dates."""
 _READ_ONLY: Final = frozenset(
     {
         *("websearch", "websearchpreview", "webfetch", "urlcontext", "filesearch", "retrieval", "videoread"),
@@ -40,23 +46,25 @@ _READ_ONLY: Final = frozenset(
 _SANDBOXES: Final = frozenset({"codeexecution", "codeinterpreter", "shell"})
 """These run code, which is harmless only in a new sandbox without a network."""
 _LIST: Final = re.compile(rb'"tools"\s*:\s*(?=[\[{])')
-"""Matches at any depth, but in no string."""
+"""A member "tools" at any depth. It cannot match inside a JSON string, where the quotes would be escaped."""
 _STRING_OR_BRACKET: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
 _EARLIER_SANDBOX: Final = re.compile(rb'"(container_id|previous_response_id|previous_interaction_id)"\s*:\s*"')
 """A provider can reuse the sandbox of an earlier turn, although the tool asks for an automatic one."""
 _SPELLING: Final = re.compile(r"_\d{4}_?\d\d_?\d\d$|_")
+"""The parts of a tool's type that are ignored. For example, `web_search_20250305` becomes `websearch`."""
 _DECODER: Final = json.JSONDecoder()
 
 
 def has_only_harmless_tools(body: bytes | bytearray) -> bool:
     """Return whether all tools of a JSON request are known to be harmless. Tools that cannot be read are not."""
     at_any_depth = (found.end() for found in _LIST.finditer(body))
-    # Finding the depth takes a pass over all tokens, which the usual call does not need.
+    # The quick search finds every member "tools", including those in the user's data. If all are harmless, that settles
+    # it. Only otherwise does the slower pass run, which finds the depth of each and skips the user's data.
     return _are_lists_harmless(at_any_depth, body) or _are_lists_harmless(_declared_lists(body), body)
 
 
 def _declared_lists(body: bytes | bytearray) -> Iterator[int]:
-    """Yield where each list of the API begins. A schema, or the result of a tool, can also have a member "tools"."""
+    """Yield the offset of each list that declares tools. A schema or a tool's result can have a member "tools" too."""
     depth = 0
     for token in _STRING_OR_BRACKET.finditer(body):
         character = body[token.start()]
@@ -67,6 +75,7 @@ def _declared_lists(body: bytes | bytearray) -> Iterator[int]:
 
 
 def _are_lists_harmless(starts: Iterable[int], body: bytes | bytearray) -> bool:
+    """Parse the list at each offset, and return whether all are harmless. A list inside an examined one is skipped."""
     examined_lists = 0
     examined_until = 0
     for start in starts:
@@ -100,6 +109,7 @@ def _are_harmless(tools: object, body: bytes | bytearray) -> bool:
 
 
 def _is_harmless(name: str, options: object, body: bytes | bytearray) -> bool:
+    """Return whether one tool is harmless. For a tool that runs code, that depends on where the code runs."""
     kind = _SPELLING.sub("", name).lower()
     if kind not in _SANDBOXES:
         return kind in _RUN_BY_CLIENT or kind in _READ_ONLY
@@ -111,6 +121,7 @@ def _is_harmless(name: str, options: object, body: bytes | bytearray) -> bool:
             return True
         case {"network_policy": {"type": policy}} if policy != "disabled":
             return False
+        # The provider chooses the sandbox. It is a new one, unless the call continues an earlier turn.
         case None | {"type": "auto" | "container_auto"}:
             return _EARLIER_SANDBOX.search(body) is None
     return False

@@ -1,4 +1,8 @@
-"""The request headers that differ between two attempts of the same call."""
+"""The request headers that the egress proxy ignores when it compares two calls to a model provider.
+
+Trace IDs, retry counters and their like differ between two requests for the same call. If they counted, the response
+cache would never find an identical call, and `rate_limit` would track a separate limit for each request.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,9 @@
-"""The reasons for which the gate stops holding a call before it has succeeded, and their log."""
+"""The reasons for which the gate stops holding a call before it has succeeded, and their log.
+
+To *hold* a call means that the egress proxy keeps the agent waiting and retries the call, instead of returning the
+model provider's error. Many rules can end a hold, so the gate logs which one did. The value of each reason is the
+sentence that the user reads in the log.
+"""
 
 from __future__ import annotations
 
@@ -39,7 +44,8 @@ class HoldEnd(Enum):
 class HoldEndLog:
     """Logs each reason at most once a minute for each provider, because an outage ends many holds.
 
-    A line names only the configured provider. Even a path or a model name is text of the request.
+    A log line names only the configured provider. A path or a model name would be text from the request, and the proxy
+    never logs that.
     """
 
     def __init__(self) -> None:

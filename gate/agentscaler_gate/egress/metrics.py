@@ -1,4 +1,7 @@
-"""Per-provider metrics of the egress proxy."""
+"""The Prometheus metrics of the egress proxy, which forwards the agent's calls to model providers.
+
+A call is *held* while the proxy keeps the agent waiting, instead of sending the call or returning an error.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,11 @@ OUTCOMES: Final = ("success", "429", "4xx", "5xx", "timeout")
 
 
 def client_error(status: int | None) -> str | None:
-    """Return the outcome of a call that no breaker counts, such as one with an exhausted quota or a revoked key."""
+    """Return the `outcome` label for a 4xx status, or None for any other.
+
+    Most calls get their label from the circuit breaker. This covers those that the breaker ignores, such as a call with
+    an exhausted quota or a revoked key.
+    """
     return "429" if status == 429 else "4xx" if status in range(400, 500) else None
 
 
@@ -63,6 +70,7 @@ class EgressMetrics:
                 self._tokens.labels(each.name, direction)
 
     def _held(self, provider: Provider) -> int:
+        """Count the calls that wait in the runtime, such as for the concurrency limit, and those between attempts."""
         return provider.held + self._pausing[provider.name]
 
     def count_tokens(self, provider: str, method: str, path: str, tokens: TokenUsage) -> None:

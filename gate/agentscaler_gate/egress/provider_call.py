@@ -1,4 +1,7 @@
-"""Sends one call of the agent to a provider, including its retries.
+"""Sends one call of the agent to a model provider, including its retries.
+
+This is a part of the gate's egress proxy. If an attempt fails, the proxy may *hold* the call: it keeps the agent
+waiting and makes another attempt, instead of returning the error.
 
 Question: what does the agent receive for this call? `hold.Hold` decides when each attempt is sent, and whether
 another follows. This module makes the attempts, reports their outcomes, and builds the response.
@@ -164,7 +167,8 @@ class ProviderCall:
         if self._hold.applies:
             timeout = destination.session.timeout
         else:
-            # A fallback must not wait longer than without a gate, however many addresses the provider has.
+            # The agent handles the errors of this call itself, for example with another provider. It must not wait
+            # longer for a connection than it would without a gate, however many addresses the provider has.
             timeout = ClientTimeout(connect=self._client_timeout.connect_seconds)
         async with destination.session.request(
             request.method,
@@ -182,15 +186,19 @@ class ProviderCall:
             may_fail_in_body = self._hold.target.operation is Operation.GENERATION
             if start.status != 200 or (may_fail_in_body and self._hold.is_repeatable):
                 await self._read_start(provider_response, start)
+            # If a generation has not shown its outcome yet, `_stream_to_agent` reports that when it does.
             is_outcome_known = start.complete or start.status != 200 or not may_fail_in_body
             if is_outcome_known:
                 self._report_response(call, start)
-            if start.status == 401 and self._hold.has_waited:  # clients renew a token for a retry, but not after 401
+            # The credential may have expired during the hold. An SDK does not retry a 401. It does retry a 503, and
+            # renews its token for that.
+            if start.status == 401 and self._hold.has_waited:
                 return refusal(503, "The credential was refused after the call was held. It may have expired.", 1)
             if is_socket and provider_response.status == 101:
                 await self._tunnel(provider_response)
                 return Written(status=101)
-            # An exhausted quota has no outcome, and neither has a mistake of the client.
+            # `call.outcome` is None for errors that no retry can cure, such as an exhausted quota or an invalid
+            # request. The agent gets those at once.
             has_failed = call.outcome not in (None, "success")
             if has_failed and self._hold.failed(None if start.is_unsent else start.status, start.delay_seconds):
                 if start.status == 429:
@@ -209,8 +217,9 @@ class ProviderCall:
         if not request.path.endswith("/responses"):  # a session, such as a voice call, is one call
             await tunnel(request, provider_response, on_agent_data=usage.read)
             return
-        # On the Responses API, each response on the socket counts as a call, and takes a slot of the concurrency limit.
-        # It does not wait for that slot: the client's pings would wait behind it, and the socket would time out.
+        # On the Responses API, the socket stays open between responses. Each response therefore counts as a call toward
+        # the limit on concurrent provider calls, and the socket itself does not. A response never waits for that limit:
+        # the client's pings would wait behind it, and the socket would time out.
         responses = SocketResponses(provider.with_slot, self._work.provider_call)
 
         def read(piece: bytes) -> None:
@@ -227,7 +236,8 @@ class ProviderCall:
 
     async def _read_start(self, provider_response: ClientResponse, start: ResponseStart) -> None:
         """Read the beginning of the body into `start`, until it shows the outcome or time is up."""
-        # A client that gets no pings meanwhile must not time out.
+        # The SDK receives nothing while the gate reads, not even the stream's pings. For a 200, the gate therefore
+        # waits no longer than it may hold the call, so that the SDK does not time out.
         seconds = min(_START_SECONDS, self._client_timeout.left_seconds) if start.status == 200 else _START_SECONDS
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds) as limit:
@@ -283,7 +293,8 @@ class ProviderCall:
         self, status: int, problem: str, delay: int | None = None, is_silent: bool = False
     ) -> web.StreamResponse:
         """Return an error response, or break the connection if a status cannot or should not report the problem."""
-        # An agent that handles a silent provider expects a connection error, and may not fall back on a status.
+        # After the response has begun, it is too late for a status. And if a provider does not respond (`is_silent`),
+        # an agent that handles such errors itself expects a connection error. It may not fall back on a status.
         if self._recipient.begun or (is_silent and not self._hold.applies):
             self._recipient.abort()
             return Written(status=status)

@@ -1,4 +1,12 @@
-"""Detection of errors that a provider's status code does not show."""
+"""Finds the errors of a model provider that the status code of its response does not show.
+
+A provider can begin a stream with status 200, and then report an overload or a rate limit in the first event. The
+gate's egress proxy reads the beginning of a response before it passes anything to the agent, so that it can still retry
+the call. This module translates that beginning into the status that it amounts to.
+
+Example: a stream with status 200 begins with an event `error` of the type `overloaded_error`. That amounts to 529, the
+status for an overloaded model. If the first event has content, the status stays 200.
+"""
 
 from __future__ import annotations
 
@@ -11,6 +19,7 @@ from typing import Any, Final
 from agentscaler_runtime.upstream import retry_after_seconds
 
 _MAX_BYTES: Final = 32_768
+"""The most bytes that are read in search of an error. After that, the status stands."""
 EVENT_END: Final = re.compile(rb"\r?\n\r?\n")
 _STATUS_OF_ERROR: Final = (
     (re.compile(r"overloaded"), 529),
@@ -22,7 +31,7 @@ _STATUS_OF_ERROR: Final = (
 _NOT_SENT_BY_LINKERD: Final = ("service in fail-fast", "client error (Connect)")
 """Endings of the header `l5d-proxy-error`, with which the pod's Linkerd proxy reports that it reached no server."""
 _PREAMBLE: Final = ("response.created", "response.queued", "response.in_progress")
-"""Events that OpenAI's Responses API sends before it checks the rate limit."""
+"""The *preamble*: events that only announce a response. OpenAI's Responses API sends them before it checks limits."""
 _RETRY_DELAY: Final = re.compile(rb'"retryDelay"\s*:\s*"([0-9]{1,9}(?:\.[0-9]{1,9})?)s"')
 
 
@@ -47,7 +56,7 @@ class ResponseStart:
 
     @property
     def has_preamble(self) -> bool:
-        """Whether the stream has begun with an event that a client may be waiting for."""
+        """Whether the stream has begun with a preamble. The SDK may be waiting for it, so it must be passed on soon."""
         return any(name.encode() in self.data for name in _PREAMBLE)
 
     @property
@@ -69,6 +78,7 @@ class ResponseStart:
                 self.status = 529
             return
         events = EVENT_END.split(self.data)
+        # The last item is an incomplete event, unless the response has ended.
         for event in events[self._scanned : -1 if piece else None]:
             self._scanned += 1
             if (status := status_of_event(event)) is not None:
@@ -96,6 +106,7 @@ def status_of_event(event: bytes) -> int | None:
 
 
 def _error_in(document: dict[str, Any], *, named_error: bool) -> dict[str, Any] | None:
+    """Return the error object of an event's data, or None. `named_error` says that the event's name is `error`."""
     if document.get("type") == "response.failed" and isinstance(document.get("response"), dict):
         document = document["response"]
         named_error = True
@@ -105,6 +116,7 @@ def _error_in(document: dict[str, Any], *, named_error: bool) -> dict[str, Any] 
 
 
 def _status_of_error(error: dict[str, Any]) -> int:
+    """Return the status that an error's names suggest, or else its numeric code, or else 500."""
     names = " ".join(str(error.get(key, "")) for key in ("type", "code", "status")).lower()
     code = str(error.get("code"))
     default = int(code) if re.fullmatch(r"[45][0-9][0-9]", code) else 500

@@ -1,4 +1,12 @@
-"""The egress proxy. It forwards the agent's calls to model providers and holds them during an outage."""
+"""The HTTP handler of the egress proxy, the part of the gate that forwards the agent's calls to model providers.
+
+The operator points the agent's base URLs at this proxy, which serves each provider under `/NAME`. For example, a call
+to `/openai/v1/responses` goes to `https://api.openai.com/v1/responses`. The handler buffers the call's body, and passes
+the call to the response cache or directly to `ProviderCall`.
+
+During an outage or a rate limit, the proxy *holds* a failing call: it keeps the agent waiting and retries the call, so
+that the run (the agent request) can finish.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +43,7 @@ PROVIDERS: Final = {
 _KEPT_SECONDS: Final = 4.0
 """Maximum idle time of a reused connection. uvicorn, which often serves self-hosted models, closes it after 5 s."""
 _SPACE_POLL_SECONDS: Final = 0.25
+"""How often a call that waits for buffer space checks whether there is some."""
 
 
 def parse_providers(texts: Iterable[str]) -> dict[str, URL]:
@@ -142,8 +151,8 @@ class EgressProxy:
             return refusal(400, MISDIRECTED, None)
         provider = self._runtime.provider(upstream.name)
         with Body(request, self._pool) as body:
-            # A body that is not buffered cannot be retried. While the provider is healthy, nothing waits for space,
-            # because the buffer must not limit the concurrency.
+            # Only a buffered body can be retried, so a call to a failing provider waits for buffer space. A call to a
+            # healthy provider is sent unbuffered instead. Otherwise the buffer would limit the concurrent calls.
             while body.lacks_space and provider.is_failing and self._may_hold(request, provider.name, timeout):
                 with self._metrics.pausing(provider.name):
                     await asyncio.sleep(_SPACE_POLL_SECONDS)

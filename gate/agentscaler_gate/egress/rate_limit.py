@@ -1,10 +1,15 @@
-"""Interprets status 429 from a provider. Pure: the caller supplies the time.
+"""Interprets status 429 from a model provider, for the gate's egress proxy. Pure: the caller supplies the time.
+
+A call that gets 429 is *throttled*. The proxy can *hold* it: it keeps the agent waiting and retries the call, so that
+the run (the agent request) does not fail. But a hold also delays an agent that would fall back to another model.
 
 Question: will this rate limit pass, so that holding a throttled call saves its run?
 
 A provider can limit each model, key, tenant or tier separately. The gate therefore keeps one `CallHistory` for each
 *kind* of call, which is all the calls that differ only in their prompts. A kind *recovers* while its throttled calls
-get through in the end. It is *blocked* while it gets nothing but 429.
+get through in the end. It is *blocked* while it gets nothing but 429. Some providers count refused calls against the
+limit, so retries can prolong a block. After a block, the gate therefore *distrusts* the limit for a while, and rations
+its retries. A client can *ask for a hold* of a given length with the header `X-Agentscaler-Max-Hold`.
 
 Invariant: unless its client has asked for a hold, a throttled call is held for more than `BLOCKED_SECONDS` only while
 its kind recovers. Otherwise the hold would only delay the agent's fallback.
@@ -30,7 +35,7 @@ from agentscaler_runtime.deadline import Deadline
 from agentscaler_runtime.target import Operation, Target
 
 PROMPT_SECONDS: Final = 2.0
-"""The longest hold of a call whose client may want to fall back."""
+"""The longest hold of a call whose agent should get the 429 promptly, because it may want to fall back."""
 BLOCKED_SECONDS: Final = 40.0
 """While no throttled call gets through, the longest hold of a call, including the client's own retries."""
 STUCK_SECONDS: Final = 1.5
@@ -91,17 +96,18 @@ class CallHistory:
         return now - self.recovered_at < CURRENT_SECONDS
 
     def refills(self, now: float) -> bool:
-        """Return whether the limit keeps admitting calls. One that counts refusals admits none for a while."""
+        """Return whether throttled calls get through, and the limit is not distrusted. Retries are then harmless."""
         return self.recovers(now) and now > self.distrusted_until
 
     def is_worth_a_retry(self, now: float) -> bool:
-        """Return whether the limit has been seen to pass. A futile retry may take the quota of another run."""
+        """Return whether the limit has been seen to pass: now, or earlier and without a recent block."""
         return self.recovers(now) or (self.has_resumed and now - self.blocked_at > _DISTRUST_SECONDS)
 
     def succeeded(self, now: float, failures: int) -> None:
         """Record the success of a call that was throttled `failures` times before."""
-        # A tight limit admits few calls, and a new call may take the quota that a held one was waiting for. That
-        # extends a recovery too. If the recovery lapsed, the whole queue of runs would start.
+        # The kind recovers if a throttled call has succeeded (`failures` > 0). Under a tight limit, however, a new call
+        # can take the quota that a held call was waiting for. A success that ends a block therefore extends a current
+        # recovery too. If the recovery lapsed, the gate would stop keeping new runs in the queue, and all would start.
         ends_block = self.blocked_at > self.worked_at
         if failures or (ends_block and self.recovers(now)):
             self.recovered_at = now
@@ -115,6 +121,7 @@ class CallHistory:
         """Record a 429 for a call that was throttled `failures` times before."""
         self.throttled_at = now
         self.refused_since = min(self.refused_since, now)
+        # For example, after 5 s with nothing but 429, the block has lasted 3 s, and the distrust lasts another 30 s.
         blocked_seconds = now - self.refused_since - _BLOCK_SECONDS
         if blocked_seconds >= 0:
             distrust_seconds = min(_DISTRUST_FACTOR * blocked_seconds, _DISTRUST_SECONDS)
@@ -162,12 +169,16 @@ class RateLimits:
             yield Deadline(now, HoldEnd.PARTIAL_LIMIT)
         if earlier_seconds is None:
             yield Deadline(arrived_at + PROMPT_SECONDS, HoldEnd.FIRST_ATTEMPT)
+        # Throttled calls get through in the end, so the remaining rules do not shorten the hold.
         if kind.recovers(now):
             return
-        if runs_queue:  # they may use a key that the gate has not seen, and a held call keeps a worker
+        # A held call keeps its run's worker. The queued runs could use that worker, because they may have another API
+        # key, which is not throttled.
+        if runs_queue:
             yield Deadline(now, HoldEnd.LIMIT_BLOCKS_QUEUE)
         if earlier_seconds is not None:
-            # A new or idle pod has seen no success either, so the limit first gets `BLOCKED_SECONDS` to pass.
+            # A kind that has had no success for a long time gets only a short hold. But a new or idle pod has seen no
+            # success either, so this applies only after `BLOCKED_SECONDS` of nothing but 429.
             never_works = now - kind.worked_at > _KNOWN_SECONDS and now - kind.refused_since > BLOCKED_SECONDS
             client_asked_for_hold = earlier_seconds < 0
             is_futile = never_works and not client_asked_for_hold

@@ -1,4 +1,8 @@
-"""Where the response to a provider call goes."""
+"""Where the egress proxy delivers a model provider's response.
+
+`ProviderCall` writes each response to a `Recipient`. Usually that is `Client`, the agent's connection on which the call
+arrived. With the response cache, it is a `SharedResponse`, which several identical calls can read.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,10 @@
 """Recognizes the provider calls that change nothing, and that the gate may therefore send twice.
 
-Invariant: an unknown call is not repeatable. A wrong refusal costs one retry, but a wrong repetition could act twice.
+The gate's egress proxy retries the agent's failed calls to model providers. A call that has reached the provider may
+have had an effect before it failed, so the proxy retries such a call only if it is *repeatable*.
+
+Invariant: an unknown call is not repeatable. If that is too careful, the agent only gets an error that a retry might
+have avoided. The opposite mistake could, for example, create a file or run a remote tool twice.
 
 Example: a POST to `/openai/v1/chat/completions` with function tools is repeatable. The same call is not if it names an
 MCP server, and neither is a POST to `/openai/v1/files`.
@@ -25,7 +29,10 @@ _COMMON_PATH: Final = re.compile(
     r"(/(completions|responses|embeddings)|(^/[^/]+|/api|/v\d\w*|/models/[^/]+)"
     r"/(chat|messages|generate|complete|embed|tokenize|interactions))/?$"
 )
-"""Path endings that any API can have, so the body must confirm them. Only OpenAI's may follow any prefix."""
+"""Path endings that other APIs can have too, such as `/messages`. The body must confirm that it is a model call.
+
+OpenAI's three endings may follow any prefix. The others must follow the provider's name, `/api`, a version or a model.
+"""
 _PROMPT: Final = re.compile(rb'"(messages|chat_history|texts)"\s*:\s*\[|"(input|prompt|text_input)"\s*:')
 """The body members that carry a prompt. They confirm a model call only if the call also names a model."""
 _PROMPT_WITHOUT_MODEL: Final = re.compile(rb'"(inputs|sampling_params)"\s*:|"prompt"\s*:\s*\{')

@@ -1,9 +1,13 @@
 """Decides when the held calls to one model are sent again. Pure: the caller supplies the time.
 
+A call is *held* while the gate's egress proxy keeps the agent waiting and retries the call, instead of returning the
+provider's error. In an outage, many calls are held at once. If failures persist, the model's circuit breaker *opens*.
+
 Question: may this call be retried now, without adding to the provider's overload?
 
-A retry costs a *token*, and successful calls earn tokens. Without a token, only an occasional call is sent as a
-*probe*, to find out whether the provider works again.
+After a server error, a call's first two retries are *free*. Any other retry costs a *token*, which has nothing to do
+with a model's tokens, and successful calls earn tokens. Without a token, or while the breaker is open, only an
+occasional call is sent as a *probe*, to find out whether the provider works again.
 
 Invariant: while no call succeeds, the retries beyond each call's free ones are at most the saved tokens and the probes,
 however many calls are held.
@@ -36,7 +40,7 @@ MAX_THROTTLED_PROBE_SECONDS: Final = 10.0
 
 @dataclass(eq=False, slots=True)
 class Turn:
-    """A call's place among the held calls."""
+    """One held call, as the budget sees it when it chooses which call goes next."""
 
     arrived_at: float
     due_at: float
@@ -47,7 +51,7 @@ class Turn:
 
 @dataclass(slots=True)
 class RetryBudget:
-    """The retries that one target allows.
+    """The retries of the calls to one model with one credential.
 
     Attributes:
         waiting: The calls that wait for their next attempt.
@@ -75,13 +79,18 @@ class RetryBudget:
         self._failing_since = min(self._failing_since, now)
 
     def grants(self, turn: Turn, now: float) -> bool:
-        """Return whether a call may be sent now while the breaker is closed, and charge it. Older calls go first."""
+        """Return whether a call may be sent now while the breaker is closed, and charge it. Older calls go first.
+
+        Example: there are 2 tokens, and 5 calls without free retries are due. A call is sent only if fewer than 2 of
+        the due calls are older, so the two oldest get the tokens.
+        """
         if now < turn.due_at:
             return False
         free_retries = 0 if self.is_throttled else FREE_RETRIES
         if turn.failures <= free_retries:
             return True
         allowed_calls = int(self._tokens)
+        # Without a token, one call is sent as a probe in each interval.
         if not allowed_calls:
             if now < self._probed_at + self._probe_interval_seconds():
                 return False
@@ -95,14 +104,19 @@ class RetryBudget:
         return True
 
     def _probe_interval_seconds(self) -> float:
-        """Return the time for which calls had been failing at the last probe, within bounds. It doubles each time."""
+        """Return the time from the last probe to the next one.
+
+        It equals the time for which calls had been failing at the last probe, so it doubles until it reaches its
+        maximum. In an outage that begins at 0 s, probes follow at about 1, 2, 4, 8, 13 and 18 s.
+        """
         longest_seconds = MAX_THROTTLED_PROBE_SECONDS if self.is_throttled else MAX_PROBE_SECONDS
         return min(max(PROBE_SECONDS, self._probed_at - self._failing_since), longest_seconds)
 
     def probes(self, turn: Turn, now: float, interval_seconds: float) -> bool:
         """Return whether a call may be sent now while the breaker is open, and record it as the probe.
 
-        The newest of the least tried calls goes first, because the others may fail for a reason of their own.
+        The probe is the call with the fewest failures, and among those the newest. A call that has failed often may
+        have a fault of its own, so its failure would not show whether the provider has recovered.
         """
         has_free_retry = 0 < turn.failures <= FREE_RETRIES and not self.is_throttled
         if has_free_retry and now < self._failing_since + BLIP_SECONDS:

@@ -1,4 +1,9 @@
-"""The responses in progress on a WebSocket of OpenAI's Responses API. The socket stays open between them."""
+"""Tracks the responses in progress on a WebSocket of OpenAI's Responses API, for the gate's egress proxy.
+
+The socket stays open between responses, so an open socket does not mean that the model is working. Each response counts
+as one provider call instead: from the event `response.created` to the event that completes it or reports its failure.
+During that time, it counts toward the limit on concurrent calls, and as work that a drain waits for.
+"""
 
 from __future__ import annotations
 
@@ -10,11 +15,17 @@ from typing import Final
 
 # If generated text mentions an event, its quotes are escaped, so it does not match.
 _EVENT: Final = re.compile(rb'"type"\s*:\s*"(?:response\.(?:(created)|completed|failed|incomplete|error)|error)"')
+"""An event that begins a response, in which case group 1 matches, or one that ends a response."""
 _MAX_MATCH_BYTES: Final = 64
+"""The bytes that are kept between two chunks, so that an event type that is split between them is still found."""
 
 
 class SocketResponses:
-    """Follows the provider's uncompressed frames, and keeps one context of each tracker open for each response."""
+    """Reads the provider's uncompressed frames, and finds where each response begins and ends.
+
+    Args:
+        *trackers: Each returns a context manager, which is entered when a response begins, and left when it ends.
+    """
 
     def __init__(self, *trackers: Callable[[], AbstractContextManager[None]]) -> None:
         self._trackers = trackers

@@ -1,4 +1,4 @@
-"""Finds the token counts in a provider's response, without parsing it.
+"""Finds the token counts in a model provider's response, without parsing it. The egress proxy exports their sums.
 
 Question: how many input and output tokens has this call used? Each API has its own field names, and reports the counts
 at the beginning or the end of a response. The gate searches only those two parts.
@@ -81,6 +81,7 @@ class TokenUsage:
         largest: dict[bytes, int] = {}
         for name, number in _COUNT.findall(self._head) + _COUNT.findall(self._tail):
             largest[name] = max(largest.get(name, 0), int(number))
+        # Anthropic's totals can leave out steps of a response. If the sum over the steps is larger, it is the total.
         last_iterations = b"".join(_ITERATIONS.findall(self._tail)[-1:])
         step_counts = _COUNT.findall(last_iterations)
         for name in dict(step_counts):
@@ -121,7 +122,9 @@ class TokenLedger:
     def new_tokens(self, method: str, path: str, usage: TokenUsage) -> dict[str, int]:
         """Return the tokens to count for a response, by direction.
 
-        A background response reports its tokens only when it is fetched, and then on every fetch.
+        Usually, the POST that creates a response reports its tokens. A *background* response is different: the POST
+        returns only an ID, and the agent fetches the result later. Every fetch of the finished result reports the same
+        tokens. The ledger therefore remembers the ID, and counts only the first fetch that has tokens.
         """
         if _ESTIMATE_PATH.search(path):
             return {}

@@ -1,4 +1,8 @@
-"""The network path to one provider: its URL, the forward proxy and the trusted certificates."""
+"""How the egress proxy reaches one model provider: its URL, the forward proxy and the trusted certificates.
+
+The gate makes the agent's calls on its behalf. If the agent needs a corporate proxy (a *forward proxy*) or a private CA
+for them, so does the gate. It therefore reads the same environment variables as the agent's HTTP client would.
+"""
 
 from __future__ import annotations
 

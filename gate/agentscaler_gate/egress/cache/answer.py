@@ -1,4 +1,4 @@
-"""Decides whether the body of a 200 response is an answer that is worth replaying.
+"""Decides whether the response cache may store the body of a model provider's 200 response.
 
 Question: has the model finished a usable answer? A cache would repeat a truncated, empty or failed one for every later
 call, although a new attempt could succeed.
@@ -60,7 +60,7 @@ _NO_VECTOR: Final = re.compile(rb'"(?:embedding|values)"\s*:\s*(?:\[\s*\]|null|"
 
 
 def judge_embeddings(body: bytes | bytearray, *, ended: bool) -> Skipped | None:
-    """Return why a response with embeddings must not be stored, or None. It is too large to be parsed."""
+    """Return why a response with embeddings must not be stored, or None. The body is too large to be parsed."""
     document = members(body) if ended else None
     if document is None:
         return Skipped.UNFINISHED
@@ -172,6 +172,7 @@ class _Answer:
             self._read_choice("0", document)
 
     def _read_choice(self, index: str, choice: object) -> None:
+        """Record the finish reason and the content of one choice. Raise if the reason does not mean success."""
         if not isinstance(choice, dict):
             raise _NotAnAnswerError(Skipped.UNFINISHED)
         delta = choice.get("delta")
@@ -185,7 +186,12 @@ class _Answer:
         self._collect(choice, self._content_by_choice[index])
 
     def _collect(self, value: object, content: list[str]) -> None:
-        """Add the text and the tool calls below a value. Reasoning is not content."""
+        """Add the text and the tool calls below a value to `content`. The model's reasoning does not count as content.
+
+        Raises:
+            _NotAnAnswerError: The model has refused, or the provider has searched or run a tool. Such a result can
+                change while the request stays the same.
+        """
         if isinstance(value, list):
             for each in value:
                 self._collect(each, content)

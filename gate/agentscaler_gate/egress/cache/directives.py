@@ -1,4 +1,8 @@
-"""The headers that decide whether a response may be reused (RFC 9111)."""
+"""Reads the HTTP headers that limit what the gate's response cache may reuse (RFC 9111).
+
+The cache stores the responses of model providers. The agent can restrict it with `Cache-Control` in a call, and the
+provider with the headers of its response. The section numbers below are those of the RFC.
+"""
 
 from __future__ import annotations
 
@@ -35,7 +39,7 @@ class Directives:
 
 @dataclass(frozen=True, slots=True)
 class Freshness:
-    """How old a response is, and the age up to which it may be reused (section 4.2). The TTL applies as well."""
+    """How old a response is, and the age up to which it may be reused (section 4.2). The cache's TTL applies too."""
 
     age_seconds: float
     lifetime_seconds: float
@@ -54,9 +58,11 @@ class Freshness:
 
 
 def _lifetime_seconds(headers: Mapping[str, str], date: float) -> float:
+    """Return the age up to which the provider allows reuse: 0 if it forbids that, and infinity if it sets no limit."""
     # Providers mark every stream `no-cache` for the sake of browsers, so that directive is no objection.
     given = _directives(headers, "cache-control")
-    # The proxy sends the same Accept-Encoding with every call.
+    # A response cannot be reused if it varies with a header that the cache's key ignores. Accept-Encoding is an
+    # exception, because the proxy sends the same value with every call.
     varying = _directives(headers, "vary").keys() - {"accept-encoding"}
     if given.keys() & {"no-store", "private"} or "*" in varying or any(map(PER_REQUEST_HEADER.fullmatch, varying)):
         return 0.0

@@ -1,7 +1,13 @@
-"""A stored response, and when it may be served.
+"""A model provider's response in the gate's response cache, and when it may be served.
 
-Invariant: a caller that may have seen an answer does not get it again, because it would only ask again if it did not
-like it. The exception is an answer that the provider has repeated so often that asking again is futile.
+An agent that rejects an answer, for example because it cannot parse it, often sends the identical call again. If the
+cache replayed the answer, every such retry would fail in the same way.
+
+Invariant: a call that may be such a retry goes to the provider. The exception is an answer that the provider has
+repeated so often that asking again is futile.
+
+Example: a run (an agent request) gets an answer, and the same call arrives 3 s later. If that run is still open, the
+call goes to the provider. If the run has succeeded and only newer runs are open, the cache replays the answer.
 """
 
 from __future__ import annotations
@@ -14,7 +20,7 @@ from typing import Final
 RETRY_SECONDS: Final = 15.0
 """An identical call within this time may be a retry. LangChain's default backoff stays below it for five attempts."""
 SETTLED_ANSWERS: Final = 10
-"""After this many equal answers in a row, a call is popular and not retried. Retry loops end sooner."""
+"""After this many equal answers in a row, repeated calls are served from the cache. A retry loop would end sooner."""
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -60,7 +66,10 @@ class Entry:
         return sum(map(sys.getsizeof, (self, *parts)))
 
     def may_be_retried(self, now: float, only_new_runs_since: Callable[[float], bool]) -> bool:
-        """Return whether an identical call may come from a caller that has rejected this answer."""
+        """Return whether an identical call may be the retry of a run that has rejected this answer.
+
+        `only_new_runs_since` returns whether all of the agent's work began after a time, and no run has failed since.
+        """
         if self.content is None or self.equal_answers >= SETTLED_ANSWERS:
             return False
         return now - self.seen_at < RETRY_SECONDS and not only_new_runs_since(self.seen_at)

@@ -1,4 +1,9 @@
-"""Lookup of members in a JSON object without parsing it. Parsing a large body would take several times its size."""
+"""Finds the members of a JSON object without parsing it, for the checks of the gate's response cache.
+
+Parsing a large request or response would take several times its size in the sidecar's memory.
+
+Example: for `{"a": 1, "b": {"c": 2}}`, `members` returns the offsets `{b"a": 6, b"b": 14}` and the end 23.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +12,7 @@ from typing import Final
 
 _OPENING: Final = re.compile(rb"\s*\{")
 _TOKEN: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
+"""A whole string, or one bracket. Matching strings as a whole skips the brackets inside them."""
 _COLON: Final = re.compile(rb"\s*:\s*")
 _MAX_NAME_BYTES: Final = 64
 _MAX_MEMBERS: Final = 256

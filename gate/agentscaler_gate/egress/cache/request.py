@@ -1,4 +1,4 @@
-"""Decides from a request whether its response may be cached, and under which key.
+"""Decides from an agent's call to a model provider whether the gate may cache the response, and under which key.
 
 Question: would an identical call get an equivalent response, and does skipping the call lose nothing at the provider?
 

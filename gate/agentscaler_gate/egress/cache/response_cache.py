@@ -1,4 +1,4 @@
-"""Serves provider calls from stored responses, or from an identical call that is in flight.
+"""The gate's response cache. It answers the agent's calls to model providers with the responses to identical calls.
 
 Question: does this call have to go to the provider? A call that the cache accepts takes one of three paths:
 
@@ -76,10 +76,10 @@ class _Flight:
 
 
 class ResponseCache:
-    """The response cache. The runtime's cache holds the entries, and applies the size and TTL of `tuning.json`.
+    """The response cache. The runtime's cache holds the entries, and applies the size and TTL that the operator sets.
 
-    `only_new_runs_since` returns whether all of the agent's current work began after a time, and no run has failed
-    since. A repeated call then comes from a new run, and is not a retry.
+    `only_new_runs_since` returns whether all of the agent's current work began after a time, and no run (agent request)
+    has failed since. A repeated call then comes from a new run, and is not a retry.
     """
 
     def __init__(
@@ -236,7 +236,9 @@ class ResponseCache:
         entry = _entry_or_objection(flight)
         if isinstance(entry, Skipped):
             self._skipped_total.labels(entry).inc()
-            if earlier is not None:  # the client may have rejected it, and its next attempt follows from now
+            # The stored answer stays, but the agent may have rejected it, and may now retry again. Restart the time in
+            # which an identical call counts as a retry.
+            if earlier is not None:
                 earlier.seen_at = time.monotonic()
             return
         if earlier is not None and earlier.content == entry.content:

@@ -1,4 +1,11 @@
-"""A provider's response that several clients read while it arrives."""
+"""A model provider's response that several clients read while it arrives.
+
+If the agent makes identical calls at the same time, the gate's response cache sends only one to the provider. Each of
+the calls is then a *reader* of that one response, with its own position in the body.
+
+Example: reader A has got the first 10 KiB of a stream when an identical call arrives. That call becomes reader B, gets
+the 10 KiB from the buffer, and then follows the stream. If A disconnects, the stream continues for B.
+"""
 
 from __future__ import annotations
 
@@ -136,6 +143,7 @@ class SharedResponse:
                 await self._changed.wait()
 
     async def _append(self, piece: bytes) -> None:
+        """Add a chunk. Once the body no longer fits, wait until all readers have read the buffer, which bounds it."""
         self._heard_at = time.monotonic()
         self.tokens.read(piece)
         self.whole &= len(piece) <= min(self._pool.free_bytes, MAX_RESPONSE_BYTES - len(self.content))
@@ -146,6 +154,7 @@ class SharedResponse:
             await self._changed.wait()
 
     def _drop_read_part(self) -> None:
+        """Free the bytes that every reader has read, unless the whole body is being kept."""
         if self.whole:
             return
         size = min((each - self._dropped_bytes for each in self._offsets.values()), default=len(self.content))

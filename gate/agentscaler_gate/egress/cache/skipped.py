@@ -1,4 +1,4 @@
-"""Why the cache left a call to the provider, or did not store its response."""
+"""Why the gate's response cache passed a call on to the model provider, or did not store its response."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Skipped(StrEnum):
     SIZE = "size"
     """The request or the response is too large to buffer."""
     RETRY = "retry"
-    """The caller may have seen the stored answer already."""
+    """The call may be the agent's retry after it has rejected the stored answer."""
     UNFINISHED = "unfinished"
     """The response is not known to be a successful and complete answer."""
     EMPTY = "empty"
