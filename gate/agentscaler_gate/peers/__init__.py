@@ -1,12 +1,20 @@
-"""One queue across the gates of a service, and the routing of sessions to their pods.
+"""The shared queue: the gates of a service pass waiting runs to each other, and route sessions to their pods.
+
+A Kubernetes Service can send a run (an agent request) to a full pod while another pod is free. With
+`spec.gate.shareQueue`, the gate of the full pod forwards the run to a *peer*, which is the gate of another pod. A
+*session* is a series of requests whose state is in one pod's agent. That pod *owns* the session.
 
 Invariant: a request is sent to at most one agent. It crosses at most one hop between gates, and only before any agent
 has seen it. A request that belongs to a session goes to the pod that owns the session for as long as that pod responds.
 
-Gates share no state. A gate with a queue asks peers for a worker (`offers`), and a peer that has one reserves it
-(`reservations`). Only then is the run taken out of the queue and sent (`link`). It returns to the queue only if no
-connection could be opened. Each gate records the sessions of its own pod (`sessions`), and asks its peers about the
-others (`locator`). `affinity` adds the state that no session names, and `journal` keeps both across a restart.
-`members` and `discovery` track who the peers are, and `health` whether their runs succeed. `group` combines these parts
-for the proxy.
+Gates share no state. The main modules are:
+
+- Moving runs: a gate with a queue asks peers for a worker (`offers`), and a peer that has one reserves it
+  (`reservations`). Only then is the run taken out of the queue and sent (`link`). It returns to the queue only if no
+  connection could be opened. `affinity` keeps a run in its pod if it may depend on state there.
+- Routing sessions: each gate records the sessions of its own pod (`sessions`), keeps them across a restart (`journal`),
+  and asks its peers about the others (`locator`).
+- Knowing the peers: `discovery` finds them, `members` has their states, and `health` tracks whether their runs succeed.
+
+`group` combines these parts for the gate's inbound proxy.
 """

@@ -1,10 +1,15 @@
 """Keeps a run in the pod where it arrived if it may depend on state in that pod's agent. No I/O.
 
-Question: can any pod serve this run? Sessions with a header are routed elsewhere. This module looks for signs of other
-state: a cookie, a *handle* such as the ID of a job or an MCP task, or anything in a request that looks like an ID.
+With the shared queue, a gate can *move* a run (an agent request) to a *peer*, the gate of another pod. Usually it moves
+a run that has to wait. It moves a run *early* if it does so although its own pod has a free worker.
 
-Invariant: a run moves to a peer only if nothing in it suggests that its client has chosen this pod. While the pod has a
-free worker, a run moves only if no other recent request suggests state either, because the run may create that state.
+Question: can any pod serve this run? A request with a session header is not in question, because `locator` routes it to
+the pod of its session. This module looks for signs of other state: a cookie, a *handle* such as the ID of a job or an
+MCP task, or anything in a request that looks like an ID.
+
+Invariant: a run moves only if nothing in it suggests that its client has chosen this pod. It moves early only if no
+other recent request suggests state either. Otherwise the run might create state in the peer's pod, which its client
+would later look for here.
 
 Example: a client sends `GET /threads/42`. For the next hour, every run starts in this pod if a worker is free. A run
 that has to wait can still move, unless it has a cookie, for example.
@@ -26,7 +31,7 @@ from agentscaler_runtime.kinds import Kind
 _MAX_JOB_PATHS: Final = 256
 """The most paths that are remembered as starting jobs. Clients choose the paths, so the set needs a bound."""
 LOCAL_RUNS: Final = 5
-"""This many runs of a kind must end here before one moves early, so that clients can show that they need state."""
+"""This many similar runs must end here before one moves early. Their clients' next requests can then reveal state."""
 STATE_SECONDS: Final = 3600.0
 """How long a service counts as stateful after a request that may refer to state. A user can pause that long."""
 _EXAMINED_BYTES: Final = 1_024
@@ -55,9 +60,10 @@ class Affinity:
         return bool(self._job_paths)
 
     def may_move_early(self, kind: Kind | None) -> bool:
-        """Return whether a movable run may leave although a worker is free.
+        """Return whether a run that `may_move` may do so although this pod has a free worker.
 
-        `kind` is None for a request that is a run by configuration, however quickly it ends.
+        `kind` has the durations of similar requests. It is None if the configuration makes the request a run, however
+        quickly it ends.
         """
         # A quick request creates or controls something in this pod, and is no load that is worth moving.
         is_run = kind is None or (len(kind.seconds) >= LOCAL_RUNS and not kind.is_quick)
@@ -79,7 +85,9 @@ class Affinity:
             return False
         if not self._job_paths:
             return True
-        # A job takes a worker only for a moment, and the gates cannot route IDs that each pod counts from 1.
+        # A run at a path that has answered with 202 starts a background job, and stays here. It needs a worker only for
+        # a moment, so moving it gains little. And if each pod numbers its jobs from 1, the gates could not route the
+        # client's later requests to the right pod.
         starts_job = hash(target.partition("?")[0]) in self._job_paths
         if starts_job:
             return False

@@ -1,8 +1,11 @@
-"""Finds the other gates of the service, and keeps checking them.
+"""Finds this gate's *peers*, the gates of the service's other pods, and keeps checking them.
 
-Question: which gates belong to the group? The gate resolves `--peers` to addresses, and sends each a *hello*, whose
-reply identifies the gate there. A starting gate first completes its *introduction*, in which it meets every gate that
-may own a session. Only then does it take sessions.
+The gates need to know each other to share their queues, and to route each session to the pod that has its state.
+
+Question: which gates belong to the group? The *list* is the value of `--peers`, usually the name of a headless Service.
+The gate resolves it to addresses, and sends each a *hello*, whose reply identifies the gate there. A peer is *pending*
+until it replies that it knows this gate too, and then *ready*. A starting gate first completes its *introduction*, in
+which it meets every gate that may own a session. Only then does it take sessions.
 
 Invariant: only the list, DNS and existing peers add a peer. A hello from an unknown gate can make this gate look
 sooner, at a bounded rate, but is never trusted by itself.
@@ -105,7 +108,7 @@ class Discovery:
     def introduced(self) -> bool:
         """Whether this gate and the running peers know each other, or time is up. It never becomes false again.
 
-        A pod that took sessions earlier could not be found by the other gates.
+        If a pod took a session before that, the other gates would not ask it, and could not find the session.
         """
         return self._members.complete
 
@@ -125,9 +128,11 @@ class Discovery:
         """Handle a hello from an IP address, and return whether its sender is a known peer."""
         gate, _, port = subject.partition(" ")
         known = self._members.with_id(gate)
+        # A hello from this gate itself, or from a ready peer, needs no action.
         if gate == self._members.own_id or (known is not None and known.state is State.READY):
             return known is not None
         sender = Address(remote, int(port) if port.isdecimal() and len(port) <= 5 else 0)
+        # The sender is listed but not ready. It is evidently up, so send it a hello soon.
         if (peer := known or self._members.at(sender)) is not None:
             peer.check_soon()
         else:
@@ -154,16 +159,24 @@ class Discovery:
         self._members.complete = True
 
     async def _has_met_all(self) -> bool:
-        """Return whether no peer is pending, including those that one ready peer reports in addition."""
+        """Return whether this gate has met every peer that may own a session.
+
+        DNS answers can be out of date, so the gate also asks one ready peer for its peers, and adds those that are new.
+
+        Example: pods B and C start together, and their DNS answers show the old pod A but not each other. B meets A and
+        asks for its peers, and so does C. A has met both before the later of them asks, so that one learns of the
+        other.
+        """
         if any(each.state is State.PENDING for each in self._members):
             return False
         ready = self._members.ready()
         if not self._ips_by_name:  # a list of IP addresses hides no gate
             return True
-        if not ready:  # the gate seems to be alone, which it trusts only if the DNS answer is newer than its pod
+        # The gate seems to be alone. It believes that only if DNS has returned its own address, because an older answer
+        # could lack other pods too.
+        if not ready:
             return self._members.has_own_address
-        # DNS can hide pods that start together from each other. Both ask after their peers have met them, so the
-        # later one learns of the other.
+        # Ask one ready peer which other gates it knows.
         reply = await self._link.call(random.choice(ready), Call.LOCATE, PEERS)  # noqa: S311 (it only spreads load)
         if reply is None:
             return False
@@ -175,7 +188,9 @@ class Discovery:
             if _canonical_ip(address.host) and self._members.at(address) is None:
                 self._members.add(address, time.monotonic())
         for each in self._members:
-            if not each.id and each.address not in reported:  # DNS still lists a pod that has terminated
+            # This address has never replied, and the peer does not know it. DNS still lists a pod that has terminated,
+            # so requests of unknown sessions need not wait for it.
+            if not each.id and each.address not in reported:
                 each.doubt_until = -math.inf
         self.wake()
         return all(each.state is not State.PENDING for each in self._members)

@@ -1,7 +1,15 @@
-"""What a draining gate waits for because it has peers. No I/O.
+"""What the gate of a terminating pod waits for because it shares its queue with other gates. No I/O.
+
+A *drain* is the time in which a terminating pod finishes its work before the agent is stopped. With the shared queue,
+that includes two more things. The gate may be relaying runs (agent requests) that it has forwarded to a *peer*, the
+gate of another pod. And the pod may own *sessions*, whose state is in its agent, and whose requests the peers keep
+sending to it.
 
 Invariant: the gate stays until every run that it forwarded has ended. Sessions cannot be moved, so it also stays for
 those that are in use, but only for a bounded time: a session can last for days.
+
+Example: a drain begins at 0 s, and a session sends a short request every 5 s. By default, the gate serves the session
+until 20 s, and then rejects its new runs. If the session had last been used at 0 s, the wait would have ended at 15 s.
 """
 
 from __future__ import annotations
@@ -15,11 +23,14 @@ from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.work.tracker import QUIET_SECONDS
 
 SESSION_DRAIN_SECONDS: Final = 20.0
-"""Leaves time for the last runs and the agent's own shutdown within the default grace period of 30 s."""
+"""How long a drain waits for sessions by default.
+
+It leaves time for the last runs and the agent's own shutdown within the default grace period of 30 s.
+"""
 
 
 class Obligations:
-    """Appears in `Work` as one open request that lasts as long as the gate.
+    """Counts the forwarded runs and the sessions in use. `Work`, which a drain waits for, tracks it like a request.
 
     Args:
         sessions: The sessions of this pod.
@@ -43,13 +54,15 @@ class Obligations:
         self._draining_since = draining_since
         self._clock = clock
         self._earlier_runs = 0
+        """The open runs in this pod that arrived before the wait for sessions was over."""
         self.forwarded_runs = 0
 
     @property
     def refuses_sessions(self) -> bool:
         """Whether new runs of sessions are rejected. Peers keep sending them, so the drain might never end otherwise.
 
-        They are served for as long as a run from before the time limit keeps the pod alive anyway.
+        That begins when the wait for sessions is over. But while a run that arrived before then is still open, the pod
+        has to stay anyway, so it keeps serving its sessions.
         """
         return self._time_is_up() and not self._earlier_runs
 

@@ -1,10 +1,14 @@
-"""Looks for a better pod for a new run, although the run could start in this pod.
+"""Looks for a better pod for a new run (an agent request), although the run could start in this pod.
 
-Question: should this run go to a peer before it has waited at all? An *early offer* asks a peer to take it. Two kinds
-of peer are better than this pod:
+This is a part of the shared queue, in which a gate can forward a run to a *peer*, the gate of another pod.
 
-- The *scout*, which is the one pod that takes more runs than the others, up to `workers.trialConcurrent`.
-- A peer with fewer runs than `workers.preferredConcurrent`, once this pod has reached that number.
+Question: should this run go to a peer before it has waited at all? An *early offer* asks a peer to reserve a worker for
+it. The operator sends the gates two settings that make a peer better than this pod:
+
+- `workers.trialConcurrent` is set while the operator tests whether a pod can handle more runs at once. One pod, the
+  *scout*, then gets new runs first, until it has that many.
+- `workers.preferredConcurrent` is the number of runs that a pod should exceed only if the other pods have reached it
+  too. Once this pod has that many runs, a peer with fewer is better.
 
 Invariant: the run holds a local worker during the search. If no peer takes it, it starts here without queuing.
 
@@ -63,7 +67,10 @@ class EarlyOffers:
         self._search_failed_at = -math.inf
 
     def hold_worker(self, client: str = "") -> bool:
-        """Take a local worker if a new run should be offered first. The caller must then await `search` at once."""
+        """Return whether a new run should be offered to peers first, and if so, take a local worker for it.
+
+        The caller must then await `search` at once. `client` identifies the run's client if workers are shared fairly.
+        """
         workers = self._runtime.settings.workers
         running = self._runtime.running
         scout_id = self._scout_id()
@@ -89,7 +96,10 @@ class EarlyOffers:
                 self._runtime.limiter.release()
 
     async def _ask_peers(self, client: str, route: str) -> Grant | None:
-        """Ask the scout, and then a few of the least loaded peers, until one reserves a worker or time is up."""
+        """Ask the scout, and then a few of the least loaded peers, until one reserves a worker or time is up.
+
+        `route` is the run's path without its IDs. Peers use it to compare their run durations with this pod's.
+        """
         workers = self._runtime.settings.workers
         preferred = workers.preferred_concurrent
         deadline = self._clock() + self._search_seconds
@@ -97,10 +107,13 @@ class EarlyOffers:
             terms = Offer(workers.trial_concurrent, client, route=route)
             if (grant := await self._ask(scout, terms, deadline, to_scout=True)) is not None:
                 return grant
+            # The scout has not replied in time, which has used up the search. Send it no runs for a while.
             if scout in self._late_peers:
                 self._scout.pause(scout.id)
                 return None
-            has_room_here = self._runtime.running <= preferred  # `running` includes the worker that this run holds
+            # The scout has declined. Other peers are better only if this pod is beyond the preferred number of runs.
+            # `running` includes the worker that this run holds.
+            has_room_here = self._runtime.running <= preferred
             if has_room_here:
                 return None
         for _ in range(PEERS_PER_ROUND):
@@ -138,9 +151,12 @@ class EarlyOffers:
             self._late_peers.discard(peer)
         if reply is not None and reply.ticket:
             return Grant(peer, reply.ticket, to_scout)
+        # The scout's pod is starting or draining, so another pod becomes the scout.
         if to_scout and reply is not None and not reply.accepting:
             self._scout.pass_over(peer.id)
-        peer.free = False  # its status does not show every reason to decline, such as an open circuit breaker
+        # Treat the peer as full, even if its reply says that it has a free worker. The reply does not show every reason
+        # to decline, such as an open circuit breaker.
+        peer.free = False
         return None
 
     def _scout_id(self) -> str | None:
@@ -164,9 +180,17 @@ class EarlyOffers:
             self._offers.release(grant)
 
     def _least_loaded_peer(self, preferred: int) -> Peer | None:
-        """Return the least loaded peer that may have room."""
+        """Return the peer that is most likely to have fewer than `preferred` runs, or None if no offer is worthwhile.
+
+        The gate knows a peer's runs only from its last reply. A peer that had no room then is asked again once that
+        reply is `DECLINED_SECONDS` old.
+
+        Example: `preferred` is 4. Peer B reported 1 run and has 2 unanswered offers, so it counts as 3. Peer C reported
+        2 runs, and peer D reported 6 two seconds ago, which counts as 4. The result is C.
+        """
         now = self._clock()
-        # The pause limits the offers to busy peers, whatever the number of peers and runs.
+        # After a failed search, no peer that had no room is asked for a moment. That bounds the rate of offers when all
+        # pods are busy, however many peers and runs there are.
         may_ask_again = now >= self._search_failed_at + MAX_PAUSE_SECONDS
 
         def may_have_room(peer: Peer) -> bool:

@@ -1,4 +1,9 @@
-"""Replies to the calls of peers, which `protocol.Call` lists.
+"""Replies to the calls of *peers*, the gates of the service's other pods, with which this gate shares its queue.
+
+A *call* is a control message between gates, and `protocol.Call` lists them. With a *hello*, a gate asks for another's
+ID. With an *offer*, it asks for a worker for one of its runs, and gets a *ticket* that names the reserved worker. Every
+call except a hello carries the sender's secret *key*, whose hash is the sender's ID. The argument of a call is its
+*subject*.
 
 Invariant: a call never reaches the agent, and a request with an unknown key changes nothing. No reply waits for
 another gate, so two gates that call each other cannot block.
@@ -81,14 +86,17 @@ class Endpoint:
             if subject == protocol.LEAVING:
                 sender.leaving = True
         elif self._may_have_worker(call, subject) and not self._sessions.owns(Session(subject)):
-            await self._confirm_agent()  # the reply may attract a new run or session, so it must be up to date
+            # The reply may attract a new run or session to this pod, so first check that the agent still listens.
+            await self._confirm_agent()
         return _response(self._reply(call, subject, request.headers.get(protocol.USUAL, "")))
 
     def _may_have_worker(self, call: Call, subject: str) -> bool:
         """Return whether this pod could have a worker for the sender.
 
-        A pod with a queue can still have a spare worker for another client. An offer that names a client therefore
-        reaches the limiter, which also learns of that client in this way.
+        If the workers are shared fairly between clients, a pod keeps its last worker from a client with many queued
+        runs. It can thus have a queue, and still have a worker for another client. So for an offer that names a client,
+        the queue is no reason to decline, and the limiter decides. The limiter also learns in this way that the client
+        exists.
         """
         if call is Call.OFFER and Offer.decode(subject).client:
             return self._takes_runs()

@@ -1,4 +1,11 @@
-"""The parts of the shared queue, combined for the inbound proxy."""
+"""Builds the parts of the shared queue, and gives the gate's inbound proxy one object through which it uses them.
+
+With the shared queue, a gate whose pod is full forwards runs (agent requests) to its *peers*, the gates of the
+service's other pods. Together they are the *group*. They also route the requests of a *session*, or of a background
+*job*, to the pod whose agent has its state. The package's docstring says what each part does.
+
+The *scout* is the one pod that gets new runs first while the operator tests a higher concurrency.
+"""
 
 from __future__ import annotations
 
@@ -109,6 +116,8 @@ class Group:
             longest_run=work.longest_run_seconds,
             usual=self.pace.usual,
         )
+        # The role of the scout passes to another pod after each *horizon*, a period that the operator sets for its
+        # measurements. The default is 60 s.
         self._scout = Scout(members, lambda: runtime.settings.measurement.horizon_seconds, self._accepting)
         self.early_offers = EarlyOffers(runtime, members, self.offers, tasks, self._scout)
         link.on_change = self._on_peer_changed
@@ -135,7 +144,7 @@ class Group:
         return self._left
 
     async def leave(self) -> None:
-        """Tell the peers that the agent stops, so that they do not wait for its sessions to come back."""
+        """Tell the peers that this pod's agent stops. Otherwise they would make its sessions' requests wait for it."""
         if self.has_left:
             return
         self._left = True
@@ -161,7 +170,11 @@ class Group:
         self._pause_scout_if_refused(peer.id, status)
 
     async def owner_of_job(self, target: str) -> Peer | None:
-        """Return the peer whose agent has issued an ID in a URL. Until the gate has seen a job, it looks briefly."""
+        """Return the peer whose agent has issued a job ID that appears in a URL, or None.
+
+        A gate that has never seen a 202 response may serve an agent without jobs. It therefore tries only one ID, and
+        only for `_JOB_SEARCH_SECONDS`.
+        """
         has_seen_jobs = self.affinity.has_seen_jobs
         max_ids = None if has_seen_jobs else 1
         seconds = None if has_seen_jobs else _JOB_SEARCH_SECONDS
@@ -180,7 +193,8 @@ class Group:
         """
         if session is not None:
             return await self.locator.locate(session)
-        # A session stays where it is created, and `initialize` is never queued, so it could not be offered later.
+        # MCP's `initialize` creates a session, which then stays in that pod. The request never waits in the queue, from
+        # which it could move to a peer. If this pod is full, the gate must therefore choose another one now.
         if len(messages) == 1 and messages[0].method == "initialize" and not self.is_free:
             return await self.locator.better_pod()
         return None
@@ -199,14 +213,17 @@ class Group:
             await asyncio.sleep(_POLL_SECONDS)
 
     def _pause_scout_if_refused(self, gate: str, status: int | None) -> None:
-        # An agent that refuses at once never fills the scout, so it would attract and fail every new run.
+        # The scout gets new runs until it has enough of them. If its agent refuses runs at once, it never has enough,
+        # so it would attract and fail every new run.
         if status in REFUSAL_STATUSES and self._runtime.settings.workers.trial_concurrent is not None:
             self._scout.pause(gate)
 
     def _takes_runs(self) -> bool:
+        """Return whether this pod may take the runs of peers: it is accepting, and its own runs do not keep failing."""
         return self._accepting() and self._health.takes_runs(time.monotonic())
 
     def _accepting(self) -> bool:
+        """Return whether the pod is not draining, its agent listens and is ready, and the gate has met its peers."""
         return self._runtime.ready and self._agent.listens and self.readiness.ready and self.discovery.introduced
 
     def _status(self) -> Reply:

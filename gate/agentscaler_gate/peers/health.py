@@ -1,5 +1,7 @@
 """Outlier detection for the shared queue. Pure: the caller supplies the time.
 
+With the shared queue, a gate whose pod is full *offers* its waiting runs (agent requests) to the gates of other pods.
+
 Question: should this pod get the runs of other pods? An agent that fails its runs quickly always has a free worker, so
 it would attract every queued run. The gates therefore *eject* such a pod: for a while, they offer it no runs.
 

@@ -1,7 +1,11 @@
 """A record of this pod's sessions that survives a restart of the gate's container.
 
-It is a file in `/dev/shm`, which belongs to the pod and is writable even with a read-only root file system. It holds
-only the hashes by which gates name sessions.
+With the shared queue, the gates route each request of a session to the pod whose agent has the session's state. If only
+the gate restarts, the agent still has that state. Without this record, the new gate would deny that its pod owns those
+sessions.
+
+The record is a file in `/dev/shm`, which belongs to the pod and is writable even with a read-only root file system.
+Each line is the *key* of one session: its type and a hash of its ID.
 """
 
 from __future__ import annotations
@@ -21,7 +25,7 @@ DIRECTORY: Final = Path("/dev/shm")  # noqa: S108 (the file's owner is checked)
 MAX_LINES: Final = 60_000
 """The size at which the file is rewritten. The distance to `KEPT_LINES` keeps rewrites rare."""
 KEPT_LINES: Final = 50_000
-"""The most keys that a rewrite keeps. That is enough for the 45,000 that a gate can own."""
+"""The most keys that a rewrite keeps. That is enough for the 45,000 that the tables of `sessions` can hold."""
 _LINE: Final = re.compile(r"[a-z]+:[0-9a-f]{32}")
 
 log = logging.getLogger(__name__)
@@ -74,6 +78,7 @@ class Journal:
             self._path.unlink()
 
     def _open(self, mode: str) -> TextIO:
+        """Open the file. Other users can write to the directory, so refuse a symbolic link or another user's file."""
         flags = os.O_RDONLY if mode == "r" else os.O_WRONLY | os.O_APPEND | os.O_CREAT
         descriptor = os.open(self._path, flags | os.O_NOFOLLOW | os.O_NONBLOCK, 0o600)
         if os.fstat(descriptor).st_uid != os.geteuid():

@@ -1,4 +1,7 @@
-"""The HTTP client for calls and forwarded requests.
+"""The HTTP client with which a gate reaches its *peers*, the gates of the service's other pods.
+
+It sends two things for the shared queue: *calls*, which are the control messages of `protocol`, and the requests of
+clients that this gate forwards. The result of each also shows whether the peer is reachable.
 
 Invariant: `NotSentError` is raised only if no connection was opened. After any other error the peer may have started
 the request, so it must not be sent again.
@@ -33,7 +36,7 @@ CALL_SECONDS: Final = 2.0
 _KEPT_SECONDS: Final = 1.0
 """Maximum idle time of a reused connection. A run must not be sent on a connection that is being closed."""
 _OVERLOADED: Final = (502, 503, 504)
-"""From a gate that is short of memory, or from a service mesh that cannot reach the peer."""
+"""Statuses that count as no reply. They come from a gate short of memory, or a mesh that cannot reach the peer."""
 _MESSAGES: Final = {
     State.READY: "Sharing the queue with the gate at %s.",
     State.UNREACHABLE: "The gate at %s is unreachable, so it gets no runs. If its pod is running, check that "
@@ -81,6 +84,7 @@ class Link:
                 asyncio.timeout(CALL_SECONDS),
                 self._session.request(protocol.METHOD, url, headers=headers, allow_redirects=False) as response,
             ):
+                # A gate's reply has a small, stated length. Any other body is from some other server, and is not read.
                 short = (response.content_length or 0) in range(1, protocol.MAX_REPLY_BYTES)
                 failure = Failure.SILENT if response.status in _OVERLOADED else Failure.FOREIGN
                 result = (Reply.decode(await response.read()) if short else None) or failure
@@ -125,6 +129,7 @@ class Link:
 
 
 def _failure(error: Exception) -> Failure:
+    """Classify an error: nothing listens (`GONE`), the response is not valid HTTP (`FOREIGN`), or none came."""
     if isinstance(error, ClientConnectorError) and isinstance(error.os_error, ConnectionRefusedError):
         return Failure.GONE
     return Failure.FOREIGN if isinstance(error, ClientResponseError) else Failure.SILENT

@@ -1,7 +1,11 @@
 """Finds the pod that owns a session, and chooses a pod for a new session.
 
-Question: which pod must get this request? No gate has a list of all sessions, so a gate asks its peers, and remembers
-the answer. A peer is *in doubt* if it cannot be asked but may still own sessions, for example while its gate restarts.
+A *session* is a series of requests whose state is in the agent of one pod, its *owner*. With the shared queue, any gate
+can receive such a request, and forwards it to the owner. The gates of the other pods are this gate's *peers*.
+
+Question: which pod must get this request? No gate has a list of all sessions, so a gate asks its *ready* peers, which
+are those that respond, and remembers the answer. A peer is *in doubt* if it cannot be asked but may still own sessions,
+for example while its gate restarts.
 
 Invariant: a session is treated as unowned only after every ready peer has denied it, and no peer is in doubt. If the
 client has chosen the session's ID, all gates then choose the same pod for it, so concurrent first requests meet.
@@ -27,7 +31,7 @@ from agentscaler_gate.peers.sessions import Session, Sessions, SessionType
 from agentscaler_gate.peers.tasks import Tasks
 
 HOLD_SECONDS: Final = 20.0
-"""How long requests wait for a peer in doubt. It outlasts the doubt about a peer that refuses connections."""
+"""How long a request waits for a peer in doubt. It exceeds the 15 s for which a restarting peer is in doubt."""
 _MAX_REMEMBERED: Final = 10_000
 """The most sessions whose owner the gate remembers. Forgetting one only costs another search."""
 _MAX_CALLS: Final = 32
@@ -45,7 +49,10 @@ class OwnerSilentError(Exception):
 
 
 def place(session: Session, gates: Iterable[str]) -> str:
-    """Choose one of the gate IDs by rendezvous hashing. Gates with slightly different lists mostly agree."""
+    """Choose one of the gate IDs by rendezvous hashing: the ID whose hash with the session is the highest.
+
+    Two gates with slightly different lists of IDs still agree, unless the winner is missing from one list.
+    """
     return max(gates, key=lambda gate: digest(gate + session), default="")
 
 
@@ -89,13 +96,17 @@ class Locator:
                 return owner
             if now >= deadline:
                 raise OwnerSilentError
+            # If the known owner may be restarting, wait for it.
             if owner is not None and owner.in_doubt(now):
                 await asyncio.sleep(_POLL_SECONDS)
             elif unasked := [peer for peer in self._members.ready() if peer not in replies]:
+                # No owner is known, so ask the peers. If one confirms, the next pass returns it.
                 await self._ask_for_owner(unasked, session, replies)
             elif self._members.complete and (earlier_owners := self._owners_before_restart(session, replies)):
+                # No gate confirms, but some owned the session before they restarted. Their agents may still have it.
                 return self._choose(session, earlier_owners)
             elif self._must_wait_for_doubtful_peers(session):
+                # All ready peers have denied it, but a peer that cannot be asked may own the session.
                 await self._wait_until_a_doubt_ends(deadline)
                 replies.clear()  # a peer may have taken the session meanwhile
             else:
@@ -110,7 +121,8 @@ class Locator:
                 self.remember(session, peer)
 
     def _must_wait_for_doubtful_peers(self, session: Session) -> bool:
-        # The wait keeps a session from getting a second owner. No pod claims an unknown handle, such as a job's ID.
+        # Without the wait, another pod could start the session again, and it would have two owners. That cannot happen
+        # to a *handle*, such as a job's ID: only the pod whose agent has issued it ever owns it.
         return session.kind != SessionType.HANDLE and bool(self._peers_in_doubt())
 
     async def better_pod(self) -> Peer | None:
@@ -132,7 +144,11 @@ class Locator:
         return random.choice(usable) if usable else None  # noqa: S311 (it only spreads load)
 
     def _place_unowned(self, session: Session, replies: dict[Peer, Reply]) -> Peer | None:
-        """Choose the pod for a session that no pod owns. Only a session with a custom header can begin this way."""
+        """Choose the pod for a session that no pod owns, or return None for this pod.
+
+        With a session header that the user has configured, the client may choose the ID, so an unknown ID starts a
+        session. All other IDs come from an agent, so an unknown one belongs to a session that has ended.
+        """
         self._owners.pop(session, None)
         if session.kind != SessionType.CUSTOM:
             return None  # the agent's own 404 tells the client to start a new session

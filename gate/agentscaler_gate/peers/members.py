@@ -1,4 +1,7 @@
-"""The peers of a gate, and the state of each. Pure: the caller supplies the time.
+"""The *peers* of a gate, and the state of each. Pure: the caller supplies the time.
+
+Peers are the gates of the service's other pods. A gate *offers* them its waiting runs (agent requests), and forwards
+each request of a *session* to the peer that *owns* it, which means that its agent has the session's state.
 
 Question: which gates can this gate work with now, and which may still own sessions although they do not respond?
 
@@ -130,11 +133,11 @@ class Members:
 
     @property
     def has_own_address(self) -> bool:
-        """Whether the list has contained this gate, which shows that it is not older than the pod."""
+        """Whether the list has contained this gate. That shows that the DNS answer is not older than this pod."""
         return bool(self._own_addresses)
 
     def ready(self) -> list[Peer]:
-        """Return the peers that share with this gate."""
+        """Return the peers that respond and know this gate."""
         return [peer for peer in self._peers.values() if peer.state is State.READY]
 
     def at(self, address: Address) -> Peer | None:
@@ -177,14 +180,21 @@ class Members:
             self._remove(peer)
 
     def record(self, peer: Peer, result: Reply | Failure, now: float) -> None:
-        """Update a peer with the result of a call."""
+        """Update a peer with the result of a call.
+
+        Example: a peer's gate restarts. A call is refused, so the peer is unreachable, and in doubt for 15 s. The new
+        gate then replies with a new ID, but has not found this gate in DNS yet. The peer is now pending, and in doubt
+        for another 60 s. Once it replies that it knows this gate, it is ready, and the doubt ends.
+        """
         if self._peers.get(peer.address) is not peer:  # it was removed during the call
             return
+        # Assume that a ready peer is lost. The branches below end or shorten this doubt if the result shows more.
         if peer.state is State.READY:
             peer.doubt_until = now + LOST_SECONDS  # unless the result shows that it is still ready
         if isinstance(result, Failure):
             _record_failure(peer, result, now)
         elif result.id == self.own_id:
+            # The gate has called itself, because the list includes its own address.
             self._own_addresses.add(peer.address)
             self._remove(peer)
         elif _address_was_reused(peer, result):
@@ -192,7 +202,9 @@ class Members:
         elif result.knows_sender:
             _record_ready(peer, result, now)
         else:
-            if peer.in_doubt(now) and peer.state is State.UNREACHABLE:  # it has restarted, and waits for DNS
+            # A gate replies, but does not know this one. If the peer was unreachable, it has restarted, and may still
+            # own sessions. It needs time to find this gate in DNS.
+            if peer.in_doubt(now) and peer.state is State.UNREACHABLE:
                 peer.doubt_until = now + LOST_SECONDS
             peer.id = result.id
             _schedule_retry(peer, State.PENDING, now)
@@ -207,7 +219,9 @@ class Members:
 def _record_failure(peer: Peer, failure: Failure, now: float) -> None:
     if failure is Failure.FOREIGN:
         peer.id = ""
-    if failure is not Failure.SILENT:  # a gate that has never responded is starting, not restarting
+    # No gate runs at the address now. If one has replied there before, it may be restarting, so a short doubt remains.
+    # A gate that has never replied is only starting, and owns no session.
+    if failure is not Failure.SILENT:
         peer.doubt_until = min(peer.doubt_until, now + RESTART_SECONDS) if peer.id else -math.inf
     _schedule_retry(peer, State.INCOMPATIBLE if failure is Failure.FOREIGN else State.UNREACHABLE, now)
 

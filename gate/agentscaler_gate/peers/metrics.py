@@ -1,4 +1,9 @@
-"""The metrics of the shared queue. They exist only if the gate has `--peers`."""
+"""The Prometheus metrics of the shared queue. They exist only if the gate has `--peers`.
+
+With the shared queue, a gate forwards waiting runs (agent requests) to its *peers*, the gates of the service's other
+pods. It first sends an *offer*, which asks a peer for a free worker. A peer whose runs keep failing is *ejected*: it
+gets no offers for a while.
+"""
 
 from __future__ import annotations
 

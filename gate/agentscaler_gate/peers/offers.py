@@ -1,4 +1,7 @@
-"""Looks for free workers at peers while runs are waiting in this pod.
+"""Looks for free workers in other pods while runs (agent requests) are waiting in this pod.
+
+This is the sending side of the shared queue. The gates of the service's other pods are this gate's *peers*. The
+*limiter* holds this pod's workers and queue. A queued run is *movable* if it depends on no state in this pod.
 
 Question: which peer can start one of the queued runs now? An *offer* asks one peer to reserve a worker. The gate sends
 offers in *rounds* of a few peers. If a peer accepts, the limiter hands it the next queued run that may move.
@@ -33,7 +36,7 @@ from agentscaler_runtime.limiter import WorkerLimiter
 PEERS_PER_ROUND: Final = 3
 """The most peers that are asked between two pauses. It bounds the offers of a gate, however large the group is."""
 _CLIENTS_PER_PEER: Final = 3
-"""The most offers to one peer in a round. A peer with a free worker can also decline all clients, as in an outage."""
+"""The most clients for which one peer is asked in a round. In an outage, a peer with a free worker may decline all."""
 _REPLY_SECONDS: Final = 0.05
 """How long an offer may take before the next peer is asked. A later acceptance is still used."""
 _MIN_PAUSE_SECONDS: Final = 0.02
@@ -46,7 +49,13 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Grant:
-    """A worker that a peer has reserved. With `to_scout`, the run moves because the peer is the scout."""
+    """A worker that a peer has reserved.
+
+    Attributes:
+        peer: The peer.
+        ticket: Names the reservation. The gate sends it with the run.
+        to_scout: Whether the run moves because the peer is the *scout*, the one pod that tries a higher concurrency.
+    """
 
     peer: Peer
     ticket: str
@@ -54,7 +63,10 @@ class Grant:
 
 
 def pause_seconds(declined_seconds: float) -> float:
-    """Return the pause after a round of declined offers. It grows, because offers cannot help if all pods are full."""
+    """Return the pause after a round of declined offers: a tenth of the time without an acceptance, within bounds.
+
+    The longer the peers have declined, the more likely all pods are full, in which case offers cannot help.
+    """
     return min(MAX_PAUSE_SECONDS, max(_MIN_PAUSE_SECONDS, declined_seconds / 10))
 
 
@@ -66,10 +78,10 @@ class Offers:
         members: The peers.
         link: Sends the offers.
         tasks: Owns the background work.
-        metrics: Counts the offers and the ejections.
-        preferred: Returns `workers.preferredConcurrent`.
+        metrics: Counts the offers, and the times that a peer got no more offers because its runs failed.
+        preferred: Returns the number of runs that a pod should exceed only if the other pods have reached it too.
         longest_run: Returns the seconds that the longest recent run has taken.
-        usual: Describes how long the runs of a route take in this pod. See `Pace.usual`.
+        usual: Describes how long the runs of a *route*, a path without its IDs, take in this pod. See `Pace.usual`.
     """
 
     def __init__(
@@ -129,7 +141,9 @@ class Offers:
             now = time.monotonic()
             if status is not None and is_success(status):
                 health.responded(now)
-            elif status is None and now - sent_at > self._longest_run():  # an impatient client says nothing
+            # The client has left without a response. That counts against the peer only if the client waited longer than
+            # any recent run took. Otherwise the client may just have been impatient.
+            elif status is None and now - sent_at > self._longest_run():
                 self.ended(peer, succeeded=False)
 
         return answered
@@ -182,7 +196,10 @@ class Offers:
         return False
 
     def _next_peer(self, tried: set[Peer]) -> Peer | None:
-        """Return the least loaded of the promising peers, or else the next of all peers."""
+        """Return the peer to ask next: the least loaded of the promising peers, or else the next of all peers.
+
+        A peer is *promising* if it has just become ready, or had another free worker when it last accepted a run.
+        """
 
         def usable(peer: Peer) -> bool:
             return (
@@ -195,7 +212,8 @@ class Offers:
         best = min(filter(usable, self._promising), key=lambda each: each.runs, default=None)
         if best is not None and (tried or best.runs < self._preferred()):
             return best
-        # Before a peer is filled beyond the preferred number, one other peer can show that it has fewer runs.
+        # There is no promising peer, or the best one already has the preferred number of runs. In the second case, the
+        # round's first offer goes to another peer, which may have fewer runs.
         return self._next_in_rotation(lambda each: usable(each) and each not in self._promising) or best
 
     def _next_in_rotation(self, usable: Callable[[Peer], bool]) -> Peer | None:
@@ -226,7 +244,9 @@ class Offers:
     async def _ask_for_a_client(self, peer: Peer) -> tuple[Reply | None, str]:
         """Ask for a worker for the next run's client. Return the last reply, and the client that it is for.
 
-        A peer with a fair queue keeps its spare worker from a client with a batch, but may give it to another client.
+        If the workers are shared fairly between clients, a peer keeps its last worker from a client with many queued
+        runs. So if a peer declines although it has a free worker, the gate asks again for another waiting client.
+        Without fair sharing, the client is the empty string, and there is one offer.
         """
         asked_for: list[str] = []
         while (waiter := self._limiter.queue.next_movable(without=asked_for)) is not None:

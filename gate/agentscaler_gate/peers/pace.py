@@ -1,9 +1,12 @@
 """Finds a broken agent whose responses look like successes, by how soon it ends its runs. No I/O.
 
+With the shared queue, a gate whose pod is full *offers* its waiting runs (agent requests) to its *peers*, the gates of
+the other pods. A broken agent that answers at once always has free workers, so it would attract all those runs.
+
 Question: may this pod take a peer's run, or does it only have free workers because its agent does no real work?
 
-Each offer of a run says how long runs of that route usually take in the sender's pod. A pod that has ended its last few
-runs of the route far sooner declines the offer.
+Each offer says how long runs of the same *route*, which is a path without its IDs, usually take in the sender's pod. A
+pod that has ended its last few runs of the route far sooner is *suspected*, and declines the offer.
 
 Invariant: a suspected pod still takes an occasional run as a *trial*, and one run that lasts long enough clears it.
 
@@ -100,6 +103,7 @@ class Pace:
         latest_durations = list(history.durations)[-MAX_FAILURES:]
         oldest_open_seconds = now - next(iter(history.open_starts), now)
         early_below_seconds = min(_EARLY_SHARE * usual_seconds, _MAX_EARLY_SECONDS)
+        # One recent or open run that has lasted long enough shows that the agent does real work.
         if max(*latest_durations, oldest_open_seconds) >= early_below_seconds:
             history.pause_seconds = 0.0
             return True

@@ -1,4 +1,9 @@
-"""The messages between gates. Pure.
+"""The messages with which the gates of a service share their queues and route sessions. Pure.
+
+A *call* is a control message from one gate to a *peer*, the gate of another pod. Its argument is its *subject*, and its
+response is a `Reply`. For example, a gate whose pod is full sends an *offer*, which asks the peer to reserve a worker.
+The reply has a *ticket*, which names the reservation. The gate then forwards a waiting run (an agent request) with that
+ticket. During an upgrade, gates of different releases call each other, so the messages must stay compatible.
 
 Invariant: a call is an OPTIONS request without a body. A gate that does not know the protocol forwards it to its agent
 like a CORS preflight, and cannot mistake it for a run.
@@ -26,7 +31,7 @@ SUBJECT: Final = "Agentscaler-Subject"
 WAITED: Final = "Agentscaler-Waited"
 """Request header with the seconds that a forwarded request has spent at the first gate."""
 USUAL: Final = "Agentscaler-Usual"
-"""Request header of an offer, with the result of `Pace.usual`. Older gates ignore it."""
+"""Request header of an offer, with how long such runs take at the sender (`Pace.usual`). Older gates ignore it."""
 REFUSED: Final = "Agentscaler-Refused"
 """Response header that marks a 403 as the gate's own: it does not know the key, and has forwarded nothing."""
 REQUEST_HEADERS: Final = (KEY, SUBJECT, WAITED)
@@ -114,13 +119,14 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """The conditions of an offer. An older gate ignores them if there is a client.
+    """The conditions of an offer. An older gate cannot parse a subject with a client, and then ignores all of them.
 
     Attributes:
-        fewer_than: If set, the peer accepts only if it has fewer runs.
-        client: The hashed client of the run, or an empty string.
-        has_batch: Whether that client has a batch in the sender's queue.
-        route: The route of the run. Only the sender knows it.
+        fewer_than: If set, the peer accepts only if it has fewer runs than this.
+        client: The hashed client of the run if the workers are shared fairly between clients, or an empty string.
+        has_batch: Whether that client has a *batch* at the sender: so many queued runs that other clients may pass
+            them.
+        route: The run's path without its IDs. It is not a part of the subject.
     """
 
     fewer_than: int | None = None
@@ -129,7 +135,7 @@ class Offer:
     route: str = ""
 
     def encode(self) -> str:
-        """Return the subject of the call."""
+        """Return the subject of the call, such as `4`, `4;CLIENT` or `;CLIENT;batch`."""
         number = "" if self.fewer_than is None else str(self.fewer_than)
         return number + (self.client and f";{self.client}{_BATCH if self.has_batch else ''}")
 

@@ -1,7 +1,9 @@
 """The agent's readiness, as seen in the kubelet's probes that pass through the gate. No I/O.
 
-Peers also reach pods that the Service leaves out. An agent that listens but is not ready would fail their runs at once,
-so it would always have a free worker and attract every queued run.
+With the shared queue, gates forward waiting runs (agent requests) directly to the gates of other pods. They thus also
+reach pods that the Service leaves out because they are not ready. An agent that listens but is not ready would fail
+those runs at once, so it would always have a free worker and attract every queued run. A gate therefore takes no runs
+from other gates while its agent fails its readiness probe.
 """
 
 from __future__ import annotations
@@ -13,7 +15,10 @@ from contextlib import contextmanager
 from typing import Final
 
 FAILURE_SECONDS: Final = 60.0
-"""How long a failure counts. Any client can imitate a probe, and a pod without probes would never see a success."""
+"""How long a failed probe counts.
+
+It has to expire, because any client can imitate a failed probe. In a pod without real probes, no success would follow.
+"""
 
 
 def is_probe(method: str, headers: Mapping[str, str]) -> bool:

@@ -1,4 +1,8 @@
-"""Workers that are reserved for the runs of peers.
+"""Workers that this gate has reserved for the runs (agent requests) of other pods.
+
+With the shared queue, the gate of a full pod asks a *peer*, the gate of another pod, for a worker before it forwards a
+run. The peer reserves the worker, so that it is still free when the run arrives, and replies with a random *ticket*.
+The forwarded run carries that ticket, and *claims* the worker with it.
 
 Invariant: each reserved worker is either claimed by exactly one run or released exactly once. A worker is reserved only
 while no run here can use it, so a peer cannot overtake the queue.
@@ -29,6 +33,9 @@ class Reservations:
         """Reserve a worker and return its ticket.
 
         The result is empty if a run could not start now, or if this pod already has `fewer_than` runs.
+
+        `client` and `has_batch` matter if the workers are shared fairly between clients. A client has a *batch* if many
+        of its runs wait at the sender. Such a client may be denied this pod's last worker.
         """
         if has_batch:
             self._runtime.limiter.queue.note_batch(client)

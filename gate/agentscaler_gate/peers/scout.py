@@ -1,7 +1,14 @@
-"""The choice of the scout: the one pod that takes new runs first, up to `workers.trialConcurrent`. No I/O.
+"""Chooses the *scout*: the one pod that tries a higher concurrency than the others. No I/O.
 
-Every gate ranks the same IDs by the same hash, so the gates agree without messages. If their lists or clocks differ,
-two pods are scouts for a moment. Each still checks its own number of runs before it accepts an offer.
+To find out whether a pod can handle more runs (agent requests) at once, the operator sets `workers.trialConcurrent`.
+The gates then send new runs to the scout first, until it has that many. If that is too much, only one pod is slow.
+
+The scout is chosen again for each *term*, a fixed period of the wall clock. Every gate hashes the term's number with
+the ID of each gate, and takes the lowest hash, so the gates agree without messages. If their lists of gates or their
+clocks differ, two pods are scouts for a moment. Each still checks its own number of runs before it accepts another.
+
+Example: with terms of 60 s, the Unix times 600 to 659 are term 10. If pod B has the lowest hash for 10, it is the scout
+in that minute. If B is draining, the pod with the next lowest hash takes its place.
 """
 
 from __future__ import annotations
@@ -16,7 +23,7 @@ from agentscaler_gate.peers.members import Members
 from agentscaler_gate.peers.protocol import digest
 
 PAUSE_SECONDS: Final = 5.0
-"""How long a gate leaves the scout alone after a bad experience."""
+"""How long a gate sends the scout no extra runs after it has refused a run, replied late, or was not ready."""
 
 
 class Scout:
@@ -64,7 +71,10 @@ class Scout:
         self._absent_until[gate] = self._clock() + PAUSE_SECONDS
 
     def pause(self, gate: str) -> None:
-        """Leave `gate` alone for a while if it is the scout. No pod replaces it, because its load may be the cause."""
+        """Use no scout for a while, if `gate` is the scout and has refused a run or replied late.
+
+        No other pod takes its place, because the higher concurrency may be the cause.
+        """
         if gate == self.current():
             self._paused_until = self._clock() + PAUSE_SECONDS
 

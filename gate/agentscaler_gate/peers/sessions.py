@@ -1,7 +1,12 @@
 """Recognizes the session of a request, and records the sessions that this pod owns. No I/O.
 
-Question: is this session's state in this pod's agent? If so, the pod *owns* it, and peers send its requests here.
-An owned session is *active* once the agent has served it, and *inactive* before that and after it has ended.
+A *session* is a series of requests that need state in one agent's memory. With the shared queue, the gates of all pods
+(*peers*) route each such request to that agent's pod. They route a *handle* in the same way, which is an ID that the
+agent has issued for a task or a job. The *journal* is a file that keeps both across a restart of the gate.
+
+Question: is this session's state in this pod's agent? If so, the pod *owns* it, and peers send its requests here. An
+owned session is *active* once the agent has served it, and *inactive* before that and after it has ended. An active
+session is *live* while it is in use or was used recently.
 
 Invariant: the pod owns a session from before its client can know the ID, and ownership ends only when the table is
 full. An MCP session is never claimed on the word of a client alone, because it may exist in a pod that was not found.
@@ -118,6 +123,7 @@ class Sessions:
     ) -> None:
         self._journal = journal
         self._unconfirmed = dict.fromkeys(map(Session, journal.read() if journal else ()))
+        """The sessions and handles that the journal had when the gate started."""
         self._handles: OrderedDict[Session, None] = OrderedDict()
         self._headers = tuple(dict.fromkeys([MCP_HEADER, *(each.lower() for each in headers)]))
         self._idle_seconds = idle_seconds
@@ -185,11 +191,12 @@ class Sessions:
         """Return the number of sessions that have not ended, and are open or were used recently."""
         since = self._clock() - self._idle_seconds
         recent = sum(1 for _ in takewhile(lambda at: at > since, reversed(self._used_at.values())))
+        # A session with a long open request, such as a stream, is live although its last use was recorded long ago.
         only_held_by_open_request = sum(self._used_at.get(each, math.inf) <= since for each in self._open_requests)
         return recent + only_held_by_open_request + len(self.streams)
 
     def may_be_live(self, unused_seconds: float) -> bool:
-        """Return whether the pod has an active session, and has been unused too briefly for that to count as idle."""
+        """Return whether an active session can still be live if the whole pod has been unused for this long."""
         return bool(self._used_at) and unused_seconds < self._idle_seconds
 
     def unused_seconds(self) -> float:
@@ -217,7 +224,11 @@ class Sessions:
                 del self._open_requests[session]
 
     def responded(self, session: Session | None, method: str, status: int, headers: Mapping[str, str]) -> None:
-        """Record the agent's response headers. Call this before the client gets them."""
+        """Update the sessions from the agent's response headers. Call this before the client gets them.
+
+        A 404 or a successful DELETE ends an MCP session. Any other success activates the request's session, and each
+        session that the response names.
+        """
         has_ended = status == 404 or (method == "DELETE" and status < 300)
         if session is not None and session.kind == SessionType.MCP and has_ended:
             if self.owns(session):

@@ -1,4 +1,4 @@
-"""Background tasks that end together with their owner."""
+"""Runs the background tasks of the gate's shared queue, such as its calls to other gates, and stops them together."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ log = logging.getLogger(__name__)
 
 
 class Tasks:
-    """Unlike `asyncio.TaskGroup`, it logs the failure of a task and lets the gate continue."""
+    """A set of tasks. Unlike `asyncio.TaskGroup`, it logs the failure of a task and lets the others continue."""
 
     def __init__(self) -> None:
         self._tasks: set[asyncio.Task[Any]] = set()

@@ -1,4 +1,11 @@
-"""Observation of server-sent events, with bounded memory."""
+"""Observes the server-sent events that an agent streams through the gate, with bounded memory.
+
+The gate reads a stream to learn whether the agent is still working, or only sends *heartbeats*, which are events that
+keep the connection open. An event can be very large, so only its beginning and its end are kept.
+
+Example: the lines `event: ping` and `data: {}`, followed by a blank line, are one event, which is a heartbeat. It is
+reported when the blank line arrives, however the bytes are split into chunks.
+"""
 
 from __future__ import annotations
 
@@ -8,12 +15,15 @@ from dataclasses import dataclass
 from typing import Final
 
 _HEAD_BYTES: Final = 2_048
+"""The kept beginning of an event, in which its name and its first data line are searched."""
 _TAIL_BYTES: Final = 256
+"""The kept end of an event. Some servers write the ID of a JSON-RPC response there."""
 _END: Final = re.compile(rb"\r?\n\r?\n")
 _NAME: Final = re.compile(rb"^event: ?([^\r\n]*)", re.MULTILINE)
 _DATA: Final = re.compile(rb"^data: ?([^\r\n]*)", re.MULTILINE)
 _HEARTBEAT: Final = re.compile(rb"\b(ping|heartbeat|keep_?alive|alive)\b", re.IGNORECASE)
 _HEARTBEAT_BYTES: Final = 128
+"""The longest heartbeat. A longer text that has a word such as "ping" is content."""
 
 
 @dataclass(frozen=True, slots=True)

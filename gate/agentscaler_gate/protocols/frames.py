@@ -1,4 +1,11 @@
-"""Observation of WebSocket frames (RFC 6455, section 5.2). Only frame headers are read."""
+"""Finds the frames in the bytes of a WebSocket (RFC 6455, section 5.2). Only frame headers are read.
+
+The gate passes a WebSocket on as raw bytes. It counts the connection as a run only while messages flow, so it must tell
+data frames from pings and other control frames. A chunk of bytes can end anywhere, even within a header.
+
+Example: a text frame with 300 bytes of payload arrives in two chunks. `on_data` is called with `(300, True)` for the
+first, and with `(300, False)` for the second. A ping causes no call.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +39,12 @@ class Frames:
             self._on_data(self._size, False)
         while offset < len(data):
             if self._remaining:
+                # Within a payload: skip as much of it as this chunk has.
                 skipped = min(self._remaining, len(data) - offset)
                 self._remaining -= skipped
                 offset += skipped
                 continue
+            # Within a header: read its first two bytes, which give its size, and on the next pass the rest.
             missing = _header_bytes(self._header) - len(self._header)
             self._header += data[offset : offset + missing]
             offset += missing

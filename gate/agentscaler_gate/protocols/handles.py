@@ -1,6 +1,11 @@
-"""Handles: names that an agent gives to state in its memory, and that later requests repeat.
+"""Finds *handles*: names that an agent gives to state in its memory, and that later requests repeat.
 
-They are the ID of an MCP task, the `requestState` of an MCP call that needs input, and the ID of a job behind a 202.
+There are three kinds: the ID of an MCP task, the `requestState` of an MCP call that needs input, and the ID of a job
+that the agent has accepted with status 202. With the shared queue, a gate records the handles in its agent's responses,
+so that the gates can route a later request with that handle to the same pod.
+
+Example: `POST /jobs` gets 202 with `Location: /jobs/a17`, so `job_reader` reports the handle `a17`. When the client
+sends `GET /jobs/a17` to another pod, `ids_in` finds the same handle in that URL.
 """
 
 from __future__ import annotations
@@ -38,6 +43,7 @@ _MAX_IDS: Final = 3
 def of_messages(messages: Sequence[Message], headers: Mapping[str, str]) -> str | None:
     """Return the MCP handle that a request names."""
     for each in messages:
+        # The parameters were too long to read. For the task methods, MCP repeats the task's ID in this header.
         if each.params is None and (each.method or "").startswith("tasks/") and "Mcp-Name" in headers:
             return headers["Mcp-Name"][:MAX_LENGTH]
         for name in MCP_MEMBERS:
@@ -77,7 +83,8 @@ def job_reader(target: str, headers: Mapping[str, str], found: Callable[[str], N
 
     def report(url: str) -> None:
         for each in ids_in(url):
-            if each not in ids_in(target):  # such as a tenant, which every pod knows
+            # An ID that the request already had, such as a tenant's, is not one that this agent has issued.
+            if each not in ids_in(target):
                 found(each)
 
     def read(chunk: bytes) -> None:

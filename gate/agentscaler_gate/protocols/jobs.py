@@ -1,4 +1,11 @@
-"""Recognition of background jobs in the responses of A2A, MCP and LangGraph servers."""
+"""Recognizes background jobs in the responses of A2A, MCP and LangGraph servers.
+
+These servers can respond at once with the ID and state of a *job*, and do the work afterwards. The gate reads those
+states, so that a terminating pod waits for its unfinished jobs.
+
+Example: the response `{"result": {"taskId": "t1", "status": "working"}}` describes the unfinished MCP task `t1`. A
+later response with the status `completed` shows that it has ended.
+"""
 
 from __future__ import annotations
 
@@ -48,6 +55,7 @@ def task_is_unfinished(event: bytes) -> bool | None:
 
 
 def _job(value: object) -> Job | None:
+    """Read a LangGraph run, an A2A task or an MCP task, in that order. IDs are truncated to bound the memory."""
     match value:
         case {"run_id": str(name), "assistant_id": _, "status": str(status)}:
             return Job(name[:200], status in _UNFINISHED_RUN)

@@ -1,4 +1,8 @@
-"""Socket.IO sessions that use HTTP long polling in place of a WebSocket."""
+"""Tracks Socket.IO sessions that use HTTP long polling in place of a WebSocket.
+
+The gate records when each session last carried a message, so that a terminating pod waits for the work that the message
+may have started. A request names its session in the query, as in `/socket.io/?transport=polling&sid=abc`.
+"""
 
 from __future__ import annotations
 
@@ -8,6 +12,7 @@ from typing import Final
 from agentscaler_runtime.socket_activity import MessageActivity
 
 MAX_SESSIONS: Final = 1_000
+"""The most sessions that are tracked, which bounds the memory. The least recently used one is forgotten first."""
 
 
 class PollingSessions:

@@ -1,4 +1,11 @@
-"""The requests that neither wake a service nor keep it awake. No I/O."""
+"""Recognizes *quiet* requests, which neither wake a sleeping service nor keep a service awake. No I/O.
+
+A service *sleeps* when the operator has scaled it to zero pods because it was not used. Probes, scrapes and the idle
+streams of MCP clients arrive whether or not anyone uses the service. If they counted as use, it would never sleep.
+
+Example: `GET /metrics` is quiet, and so is any GET from the user agent `kube-probe/1.33`. If the kubelet probes
+`/healthz`, other clients' GETs of that path are quiet too. If it probes `/v1/models`, they are not.
+"""
 
 from __future__ import annotations
 
@@ -73,5 +80,9 @@ class QuietRequests:
 
 
 def _is_named_like_a_check(path: str) -> bool:
-    """Agents are also probed at `/`, `/v1/models` or their A2A agent card, whose content clients need."""
+    """Return whether a path that the kubelet probes is only a health check, judging by its name.
+
+    Agents are also probed at `/`, `/v1/models` or their A2A agent card. A client that reads those needs the content, so
+    its request must wake the service.
+    """
     return path.lower().rstrip("/").endswith(("/ok", "/up")) or any(map(_HEALTH.fullmatch, _WORDS.findall(path)))

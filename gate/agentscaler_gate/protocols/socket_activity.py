@@ -1,4 +1,9 @@
-"""The activity of a WebSocket that the gate sees only as bytes."""
+"""Tells whether a WebSocket between a client and the agent carries work, or is only open.
+
+A WebSocket is *active*, and counts as a run that holds a worker, while messages flow or a client's message awaits its
+reply. Otherwise it is *idle*. The runtime's `MessageActivity` has those rules. This module applies them to the raw
+bytes that the gate sees, and adds a rule for the *opening message*, which a client sends right after it has connected.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +33,20 @@ class SocketActivity(MessageActivity):
         self._on_reply: Callable[[], None] | None = None
 
     async def outwait_opening(self, patience_seconds: float, on_reply: Callable[[], None]) -> float:
-        """Wait for the first silence, and then only `patience_seconds` for a reply. Return the time waited in vain.
+        """Shorten the wait for a reply to the opening message. Return the seconds that were waited in vain.
 
-        A login or a subscription often gets no reply. `on_reply` is called if one comes after all, however late.
+        A message without a reply normally keeps a connection active for `REPLY_SECONDS`. But the opening message is
+        often a login or a subscription, which gets no reply, and each such connection would hold a worker for that
+        long. So after the connection's first silence, the gate waits only `patience_seconds` more. If the agent replies
+        after that silence, however late, `on_reply` is called, so that the gate can give later connections the full
+        time.
+
+        Example: a client sends a login at 0 s, and `patience_seconds` is 3. The silence is complete at 2 s. Without a
+        reply, the connection becomes idle at 5 s instead of 30 s, and the result is 3.
         """
         while (left := max(self._opened_at, self.message_at) + IDLE_SECONDS - self._clock()) > 0:  # noqa: ASYNC110
             await asyncio.sleep(max(left, IDLE_SECONDS / 8))
+        # No message awaits a reply, so the connection is idle already.
         if not self.is_active:
             return 0.0
         self._on_reply = on_reply
@@ -55,6 +68,7 @@ class SocketActivity(MessageActivity):
     def agent_sent(self, size: int, new: bool = True) -> None:
         """Record a message of the agent."""
         super().agent_sent(size, new)
+        # The base class resets `asked_at` if the message is a reply, and not only a heartbeat.
         if self._on_reply is not None and self.asked_at == -math.inf:
             self._on_reply()
             self._on_reply = None

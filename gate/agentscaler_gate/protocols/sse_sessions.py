@@ -1,4 +1,12 @@
-"""Sessions of MCP's HTTP+SSE transport, in which a POST is answered with 202 and its result follows on a GET stream."""
+"""Tracks the unanswered requests of a session of MCP's HTTP+SSE transport.
+
+In this transport, the client keeps a GET stream open, and POSTs each request to a *message URL* that names the session.
+The agent answers the POST with 202 at once, and sends the result on the stream later. The gate matches requests and
+results by their JSON-RPC IDs, so that a terminating pod waits for the outstanding results.
+
+Example: a client POSTs `tools/call` with the ID 7, so `unanswered` is 1. It stays 1 after the 202, and becomes 0 when
+the stream carries the response with the ID 7.
+"""
 
 from __future__ import annotations
 
@@ -12,8 +20,9 @@ from agentscaler_gate.protocols.events import Event
 from agentscaler_runtime.json_rpc import Message, read_messages
 
 _MAX_CALLS: Final = 1_000
+"""The most unanswered requests that are tracked in one session, which bounds the memory."""
 _LAST_ID: Final = re.compile(rb'"id"\s*:\s*(\d+|"[^"\\]*")\s*\}\s*\Z')
-"""The TypeScript SDK writes the ID after the result."""
+"""An ID at the end of a response. The TypeScript SDK writes it after the result, which can be very long."""
 
 
 def session_key(target: str) -> str:
@@ -59,7 +68,11 @@ class SseSession:
             self.answered(message.id)
 
     def answered(self, identifier: str | int | None) -> None:
-        """Record a response. An unknown ID belongs to a request whose ID was beyond the examined prefix."""
+        """Record a response.
+
+        The gate reads only the beginning of a request, so it may have missed the ID, and recorded None. A response with
+        an unknown ID is taken to answer such a request.
+        """
         known = _bounded(identifier)
         with suppress(ValueError):
             self._ids.remove(known if known in self._ids else None)

@@ -1,4 +1,4 @@
-"""The `Upgrade` header of a request. No I/O."""
+"""Recognizes a WebSocket handshake by its `Upgrade` header, for both of the gate's proxies. No I/O."""
 
 from __future__ import annotations
 
@@ -8,6 +8,6 @@ from collections.abc import Mapping
 def is_websocket(headers: Mapping[str, str]) -> bool:
     """Return whether a request opens a WebSocket.
 
-    The gate honors no other upgrade. Clients that offer HTTP/2 accept an ordinary response too.
+    The gate honors no other upgrade. A client that offers an upgrade to HTTP/2 also accepts a response in HTTP/1.1.
     """
     return headers.get("Upgrade", "").lower() == "websocket"

@@ -1,1 +1,5 @@
-"""The work of the agent outside of runs, which a drain waits for."""
+"""Tracks the work that an agent does outside of its runs (the requests that hold a worker).
+
+An agent can still be busy when no run is open, for example with a job that it has answered with 202. The gate needs to
+know that before it lets a terminating pod stop, and before it reports that the service is idle. Start with `tracker`.
+"""

@@ -1,4 +1,11 @@
-"""The time since the agent was last used, which decides when its service may sleep."""
+"""Exports the time since the agent was last used, from which the operator decides when the service may sleep.
+
+A service *sleeps* when the operator has scaled it to zero pods until the next request. Probes, scrapes and other
+*quiet* requests (see `protocols.quiet`) do not count as use, or no service would ever sleep.
+
+Example: the last request ends at 100 s, and a provider call of the agent ends at 130 s. At 200 s, the pod has been idle
+for 70 s, however many probes it has answered meanwhile.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +18,7 @@ from agentscaler_gate.work.tracker import Work
 
 
 class Activity:
-    """Counts the open requests that are not quiet.
+    """Measures the idle time. The proxy calls `began` and `ended` for each request that is not quiet.
 
     Args:
         registry: The registry of the gate's metrics.

@@ -1,4 +1,7 @@
-"""Estimates the runs that an agent executes outside of any request, from their provider calls. No I/O.
+"""Estimates the runs that an agent executes outside of any request, from its calls to model providers. No I/O.
+
+A run is normally one open request, which holds a worker of the gate. An agent that responds first and works afterwards
+would look idle by that measure. The gate still sees its model calls, which pass through the egress proxy.
 
 Question: how many runs is the agent working on that hold no worker, such as jobs that it has answered with 202?
 
@@ -70,11 +73,16 @@ class BackgroundRuns:
         try:
             yield
         finally:
-            self.estimate()  # the count falls only here, so no peak is missed
+            # Record the count before this call is removed. The count falls only here, so no peak is missed.
+            self.estimate()
             del self._call_numbers[number]
 
     def estimate(self) -> int:
-        """Return the most unexplained calls that were in flight at once in the last `PEAK_SECONDS`."""
+        """Return the most unexplained calls that were in flight at once in the last `PEAK_SECONDS`.
+
+        `_peaks` keeps only the counts that can still become the maximum. For example, after the counts 5, 2 and 3, it
+        holds 5 and 3. When the 5 leaves the window, the estimate falls to 3.
+        """
         now = self._clock()
         current = self._unexplained_calls()
         peaks = self._peaks

@@ -1,7 +1,8 @@
 """Infers the clients' timeout from the times at which they disconnect. Pure: the caller supplies the time.
 
-Question: how long does a client wait for the response to a run? In a provider's outage, the gate uses the answer to
-give up the runs whose clients would leave before the result.
+Question: how long does a client wait for the response to a run (an agent request)? Clients do not state that. During a
+model provider's outage, the gate keeps runs waiting until the provider is back. It uses the clients' timeout to give up
+the runs whose clients would leave before the result.
 
 Invariant: the timeout is unknown unless the last few clients that left have all waited for about the same time.
 

@@ -1,4 +1,6 @@
-"""Tracks the agent's work beyond the runs that hold a worker.
+"""Tracks the agent's work beyond the runs (agent requests) that hold a worker.
+
+When a pod terminates, the gate *drains* it: it delays the agent's shutdown until the agent's work has ended.
 
 Question: may a drain stop the agent now? That needs more than idle workers. `Work` counts three other kinds of work:
 
@@ -121,7 +123,7 @@ class Work:
         now = self.clock()
         requests = sum(request.pending() for request, opened_at in self._opened_at.items() if opened_at < opened_before)
         assumed = sum(ends_at > now for ends_at in self._assumed_ends())
-        # Calls usually belong to the work that is already counted, so they are not added to it.
+        # Provider calls usually belong to a request or job that is already counted, so they are not added to those.
         return max(requests + assumed, self._background_calls(now))
 
     def busy_until(self) -> float:
@@ -171,7 +173,12 @@ class Work:
                 self.on_server_error(self.clock())
 
     def only_new_runs_since(self, at: float) -> bool:
-        """Return whether all work of the agent began after a time, and no run has failed since then."""
+        """Return whether all work of the agent began after a time, and no run has failed since then.
+
+        The response cache asks this. If it is true, a repeated provider call cannot be the retry of a run that saw the
+        answer at that time. Without an open run, or after recent background work, the gate cannot tell, and returns
+        False.
+        """
         oldest_started_at = next(iter(self._run_started_at.values()), -math.inf)
         background_work_until = self._background_seen_at + UNSEEN_SECONDS
         return max(self._run_failed_at, background_work_until) < at < oldest_started_at
@@ -186,10 +193,14 @@ class Work:
         return all_have_ended and any(started_at <= at <= left_at for started_at, left_at in self._abandoned_runs)
 
     def is_overdue(self, at: float) -> bool:
-        """Return whether the runs that were open at a time can no longer finish before their clients leave.
+        """Return whether the run of a provider call that began at this time cannot finish before its client leaves.
 
-        The run that started last has the most time left, so it decides. If several left the queue together, the one
-        that has waited longest decides, because the gate cannot tell their calls apart.
+        The gate cannot see which run makes a call, so any open run that had started by then may be the one. The gate
+        assumes the one that started last, which has the most time left. If several left the queue together, it cannot
+        tell them apart even by their start, and assumes the one whose client has waited longest.
+
+        Example: runs can usefully wait for 45 s. Run A started at 0 s, run B at 20 s, and neither was queued. A call
+        that began at 10 s can only be A's, and is overdue after 45 s. One that began at 25 s is overdue after 65 s.
         """
         useful_seconds = self.useful_wait_seconds()
         if useful_seconds == math.inf:
@@ -238,7 +249,11 @@ class Work:
             del self._assumed_until[next(iter(self._assumed_until))]
 
     def still_running(self, job: Hashable) -> None:
-        """Extend a job that this pod accepted. Another job may be running in any pod that shares the agent's store."""
+        """Extend a job that the agent reports as unfinished, but only if this pod has accepted it.
+
+        Agents that share a database also report the jobs of other pods, and a drain of this pod need not wait for
+        those.
+        """
         if job in self._assumed_until:
             self.assume(job)
 
@@ -254,6 +269,9 @@ class Work:
         """Record that a client left after the agent had worked on its run for some time.
 
         Many servers continue after a disconnect, and nothing shows when they finish. Recent runs give an estimate.
+
+        For example, if the longest recent run took 20 s and the client left after 5 s, the work is assumed to continue
+        for 1.5 * 20 - 5 = 25 s. If the run was already older than any recent one, it is assumed for `UNSEEN_SECONDS`.
         """
         longest_seconds = max(self._run_seconds, default=0.0)
         is_within_known_durations = seconds < longest_seconds
@@ -303,7 +321,11 @@ class Work:
         return now - self._opened_at.get(cast("OpenRequest", run), now)
 
     def _background_calls(self, now: float) -> int:
-        """Count the calls that no run explains. A pause between calls counts only after signs of background work."""
+        """Count the provider calls in flight while no run is open.
+
+        A background job pauses between its calls. If the agent has recently shown background work, the `QUIET_SECONDS`
+        after a call therefore count as one call too. Other agents do not get that time, which would slow their drains.
+        """
         if self._running():
             return 0
         called_recently = now < self._call_ended_at + QUIET_SECONDS
