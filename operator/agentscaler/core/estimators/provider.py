@@ -1,7 +1,17 @@
 """Is the model provider failing, and do its failures distort the measured load?
 
-During an outage, the runs in flight no longer show the demand. Runs that fail at once make the load look too low. Runs
-that hang, retry or wait for an open circuit breaker make it look too high. Sizing must follow neither.
+The *provider* is the model API that the agent calls. Signal names call it *upstream*. During an outage of the provider,
+the runs in flight no longer show the demand. Runs that fail at once make the load look too low. Runs that hang, retry
+or wait for the provider make it look too high. This module detects such times, so that the operator keeps the pods that
+the load needed before the outage.
+
+Terms:
+
+- A *call* is one request from the agent to the provider. One run can make many calls.
+- A call has *failed* if it got a 5xx response or timed out. It was *throttled* if it got HTTP 429.
+- Each pod can have a circuit *breaker*, which *opens* after many failed calls and then lets no calls through. After a
+  wait it is *half-open*, and tests the provider with a trial call.
+- A gate *holds runs* if it keeps them in its queue because of a rate limit or an open breaker.
 
 Invariant: only the provider's calls and the circuit breakers show an outage. Failed runs alone do not, because they may
 be timeouts of an overloaded agent. Missing metrics do not show a recovery.
@@ -24,33 +34,44 @@ DEGRADED_SHARE = 0.05
 """From this share of failed or throttled calls, the provider counts as degraded. A healthy one fails a few, too."""
 
 DOWN_SHARE = 0.5
-"""From this share of failed or throttled calls, the provider counts as down. That never becomes the normal state."""
+"""From this share of failed or throttled calls, the provider counts as down, however long that lasts."""
 
 MIN_CALLS = 10
-"""The fewest calls that are evidence of an outage.
+"""The fewest runs in flight at which a lack of completed calls is evidence of an outage.
 
-It is also the circuit breaker's minimum number of calls, which is low enough to be reached at an agent's call rate.
+The operator also gives this number to the circuit breakers, as the calls that they must see before they can open. It is
+low, because an agent makes few calls per minute.
 """
 
 MIN_FAILURES_PER_MINUTE = 3
 """Fewer failed calls are no evidence of an outage, although they can be a large share of a quiet service's calls."""
 
 EXTRAPOLATION_TOLERANCE = 0.9
-"""A rate counts from this share of its threshold. Prometheus extrapolates, and can fall just short of a whole count."""
+"""The share of `MIN_FAILURES_PER_MINUTE` that a measured rate has to reach.
+
+Prometheus extrapolates rates, so it can report 3 failures in a minute as slightly fewer than 3.
+"""
 
 REJECTED_SHARE = 0.25
-"""The share of runs that open breakers have to reject to show an outage. With a lower one, the breaker of a single pod
-would change the settings of all others."""
+"""The share of all runs that breakers have to reject to show an outage.
+
+With a lower share, the open breaker of a single pod would change the settings of all other pods.
+"""
 
 WAITING_SHARE = 0.1
 """If gates hold runs back for the provider for this share of the time, their queues no longer count as load."""
 
 PARTIAL_OUTAGE_SHARE = 0.4
-"""An outage is partial below this share of failed calls. That is below the usual breaker threshold of 50 %."""
+"""An outage is *partial* while less than this share of the calls fail.
+
+Breakers usually open at 50 %, so they stay closed in a partial outage, and the runs still need pods.
+"""
 
 LENIENT_PARTIAL_OUTAGE_SHARE = 0.6
-"""The same share for a breaker at its highest threshold. Such a breaker stays closed when half of the calls fail, so
-the runs still need pods."""
+"""Replaces `PARTIAL_OUTAGE_SHARE` if the breakers have the highest failure threshold that the user allows.
+
+Such a breaker stays closed even when half of the calls fail, so the runs still need pods.
+"""
 
 BREAKER_OPEN = 2
 """The value of the metric `agent_breaker_state` for an open breaker. It is 0 if closed, and 1 if half-open."""
@@ -84,7 +105,8 @@ def watch_provider(ctx: DecisionContext) -> ControllerState:
     is_health_known = (
         ctx.value(SignalName.UPSTREAM_5XX_RATE) is not None or ctx.value(SignalName.BREAKER_STATE) is not None
     )
-    if not is_health_known:  # an outage continues, and a healthy time has to start again
+    # Missing metrics prove nothing. A known outage therefore continues, and a healthy time has to start again.
+    if not is_health_known:
         failing_since = state.upstream_bad_since
         healthy_since = None
     elif _shows_outage(ctx):
@@ -100,8 +122,9 @@ def watch_provider(ctx: DecisionContext) -> ControllerState:
 def _shows_outage(ctx: DecisionContext) -> bool:
     """Return whether many calls fail, or breakers that are not closed reject many runs.
 
-    The breaker state alone is weak evidence: it is the worst state of all pods, and half-open lasts until the next
-    call. Together with rejected runs it does show an outage, even while a hanging trial call yields no failure rate.
+    The breaker state alone is weak evidence. The signal is the worst state of any one pod, and a breaker stays
+    half-open until its pod makes the next call. Rejected runs must therefore confirm the state. This second test finds
+    an outage in which the trial calls hang, so that no call is counted as failed.
     """
     if _call_shares(ctx).failed >= DEGRADED_SHARE:
         return True
@@ -110,7 +133,11 @@ def _shows_outage(ctx: DecisionContext) -> bool:
 
 
 def is_unobservable(ctx: DecisionContext) -> bool:
-    """Return whether a signal that would show an outage has failed. An Empty one just has nothing to count."""
+    """Return whether an outage could go unnoticed, because the load or one of `_OUTAGE_SIGNALS` is unknown.
+
+    A signal whose query returned no series (health Empty) is no problem. The service then has nothing of that kind to
+    count, for example because it has no breaker.
+    """
     return ctx.is_load_unknown or any(
         ctx.value(name) is None and ctx.observation.signal(name).health is not Health.EMPTY for name in _OUTAGE_SIGNALS
     )
@@ -136,8 +163,9 @@ def gates_hold_runs(ctx: DecisionContext) -> bool:
 def hides_demand(ctx: DecisionContext) -> bool:
     """Return whether the provider's problems are so large that running and queued runs no longer show the demand.
 
-    A few 429 responses do not count, because they accompany high load. A partial failure that has lasted long does not
-    count either, because it has become the normal state.
+    A few 429 responses do not count, because they accompany high load. Failures of 5 to 50 % of the calls count only
+    for the first 15 minutes (`RECENT_SECONDS`). After that, they are the normal state of this service, and the operator
+    has to follow its load again.
     """
     shares = _call_shares(ctx)
     if shares.throttled >= DOWN_SHARE or gates_hold_runs(ctx) or _breakers_reject_most_runs(ctx) or _calls_hang(ctx):
@@ -148,13 +176,19 @@ def hides_demand(ctx: DecisionContext) -> bool:
 
 
 def most_calls_succeed(ctx: DecisionContext) -> bool:
-    """Return whether the provider fails only in part, so that the remaining calls are worth making."""
+    """Return whether the outage is known to be partial, so that more pods would let the unaffected runs proceed.
+
+    The share of failed calls covers the last minute. Early in an outage, that minute includes healthy time, and the
+    share is too low. The function therefore scales the share up to the time that the outage has lasted. For example, 30
+    s into an outage, 25 % of the last minute's calls have failed. Since the outage began, 25 % * 60 / 30 = 50 % have
+    failed, which is above `PARTIAL_OUTAGE_SHARE`.
+    """
     failing_since = ctx.state.upstream_bad_since
     if failing_since is None or is_throttled(ctx):
         return False
-    # In the first minute of an outage, the rates still include the healthy time before it. From half a minute on, the
-    # share of failed calls is scaled up to correct that. The correction does not work once a breaker has opened,
-    # because the earlier calls outnumber the few that it lets through. The whole minute then has to pass.
+    # The scaling needs half a minute of data, and assumes a steady rate of calls. An open breaker lets few calls
+    # through, so the healthy calls from before the outage would outnumber them. In that case, wait until the outage
+    # covers the whole minute.
     outage_seconds = ctx.now - failing_since
     has_breaker_opened = _breakers_reject(ctx, min_share=0.0)
     required_seconds = RATE_SECONDS if has_breaker_opened else RATE_SECONDS / 2
@@ -184,7 +218,10 @@ def _call_shares(ctx: DecisionContext) -> _CallShares:
 
 
 def _calls_hang(ctx: DecisionContext) -> bool:
-    """Return whether many runs are in flight, but calls have recently stopped completing. Such calls count nowhere."""
+    """Return whether many runs are in flight, but calls have recently stopped completing.
+
+    A call is counted only when it ends. If all calls hang, the share of failed calls therefore shows no outage.
+    """
     no_call_completes = ctx.value(SignalName.UPSTREAM_CALL_RATE) == 0
     calls_completed_recently = ctx.now - ctx.state.called_at < RECENT_SECONDS
     return no_call_completes and calls_completed_recently and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS
@@ -196,9 +233,9 @@ def _is_breaker_open(ctx: DecisionContext) -> bool:
 
 
 def _breakers_reject(ctx: DecisionContext, min_share: float) -> bool:
-    """Return whether breakers hold runs back, or reject more than a share of them.
+    """Return whether open breakers make runs wait in the gates, or reject more than `min_share` of the arriving runs.
 
-    Without a counter of rejected runs, an open breaker is enough.
+    If the pods export no counter of rejected runs, an open breaker is enough.
     """
     if _is_breaker_open(ctx) and gates_hold_runs(ctx):
         return True

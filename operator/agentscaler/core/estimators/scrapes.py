@@ -1,10 +1,19 @@
 """Do runs wait where the agent's own metrics cannot see it?
 
-An exporter's timer starts when a thread takes the request. A scrape on the agent's port waits in the same queue as a
-run, and Prometheus records how long it takes. A slow scrape is therefore a sign of a full pod.
+This module is for agents without a gate. Their metrics library starts to time a request only when a thread takes it, so
+the wait for a free thread appears in no metric. But a *scrape*, the request with which Prometheus fetches a pod's
+metrics, waits for a thread just as a run does. Prometheus records how long each scrape takes. A slow scrape is
+therefore a sign of a full pod.
 
 When the wait exceeds the scrape timeout, all metrics disappear. An overload then looks like a blocked network, so the
-operator adds a *step* of pods, and watches whether that changes anything.
+operator adds some pods, and watches whether that changes anything.
+
+Terms:
+
+- The *scrape wait* is the mean duration of the scrapes, less the duration of each pod's quickest recent scrape.
+- An *episode* lasts from the time at which most scrapes time out until the metrics are complete again.
+- A *step* is one addition of pods during an episode.
+- The *metrics window* is the time that latency and error metrics cover, 2 minutes by default.
 
 Invariant: scrapes that time out add at most two steps of pods, unless more runs complete or readiness probes fail too.
 
@@ -26,13 +35,20 @@ NOTICEABLE_WAIT_SHARE = 0.1
 """A mean scrape wait above this share of the run time is *noticeable*. It shows that pods are nearly full."""
 
 SCRAPE_TIMEOUT_SECONDS = 10.0
-"""Prometheus' default scrape timeout. No longer wait is ever recorded, so longer run times count as this long."""
+"""Prometheus' default scrape timeout, and thus the longest scrape wait that can be recorded.
+
+The thresholds for the wait are shares of the run time. Longer runs count as this long, because a scrape could otherwise
+never reach those thresholds.
+"""
 
 MIN_WAIT_SECONDS = 0.2
 """The shortest wait that counts. Scrapes of an idle pod on a busy node vary by about this much."""
 
 LONG_WAIT_FACTOR = 3.0
-"""A wait of this multiple of a noticeable one is *long*: 30 % of a run time, or 3 s. Clients then suffer from it."""
+"""A scrape wait is *long* from this multiple of a noticeable wait. Clients suffer from such a wait.
+
+That is 30 % of the run time, but at most 3 s.
+"""
 
 TIMEOUT_WINDOWS = 0.25
 """How long scrapes have to time out before each step, in metrics windows. By default, that takes three scrapes."""
@@ -41,16 +57,22 @@ CAUTIOUS_STEP_FACTOR = 1.5
 """The factor by which the pods grow while the cause of the timeouts is unknown, and the pods may be wasted."""
 
 OVERLOAD_STEP_FACTOR = 2.0
-"""The factor by which the pods grow once the load is known to be the cause. Its size is unknown, so the pods double."""
+"""The factor by which the pods grow once an overload is known to cause the timeouts.
+
+Without metrics, the size of the overload is unknown, so the pods double.
+"""
 
 MIN_ADDED_PODS = 2
 """The fewest pods that a step adds. A single new pod is often overloaded before its first scrape."""
 
 MORE_COMPLETIONS_FACTOR = 1.5
-"""Pods have helped if the completed runs per second have grown by this factor. Lost scrapes only lower that rate."""
+"""A step has helped if the completed runs per second have grown by this factor since the step.
+
+Lost scrapes can only make that rate look lower, so they cannot fake such a growth.
+"""
 
 
-# What the scrapes of this pass show.
+# What the latest scrapes show.
 
 
 def is_wait_noticeable(ctx: DecisionContext) -> bool:
@@ -66,7 +88,8 @@ def is_wait_harmful(ctx: DecisionContext) -> bool:
 def timed_out_pods(ctx: DecisionContext) -> float:
     """Return the number of serving pods whose last scrape timed out.
 
-    Pods that start or terminate can be unreachable without any load, so they are subtracted.
+    Pods that start or terminate can be unreachable without any load, so they are subtracted. `TARGETS` counts all pods
+    that Prometheus scrapes, and those beyond the replica count are taken to be terminating.
     """
     terminating_pods = max(ctx.amount(SignalName.TARGETS) - ctx.target.replicas, 0.0)
     return max(ctx.amount(SignalName.TARGETS_TIMED_OUT) - terminating_pods - len(starting_pods(ctx)), 0.0)
@@ -78,16 +101,21 @@ def most_time_out(ctx: DecisionContext) -> bool:
 
 
 def probes_fail(ctx: DecisionContext) -> bool:
-    """Return whether at least half of the pods have lost their readiness. A probe waits in the same queue too."""
+    """Return whether at least half of the pods were ready and no longer are.
+
+    A readiness probe waits for a thread just as a scrape does, so failing probes are a second sign of an overload.
+    """
     pods_that_lost_readiness = sum(pod.was_ready for pod in ctx.target.pods)
     return 2 * pods_that_lost_readiness >= ctx.target.replicas
 
 
 def _is_wait_long(ctx: DecisionContext) -> bool:
+    """Return whether scrapes wait so long that the same wait harms the clients."""
     return ctx.amount(SignalName.SCRAPE_WAIT) > LONG_WAIT_FACTOR * _noticeable_wait_seconds(ctx)
 
 
 def _noticeable_wait_seconds(ctx: DecisionContext) -> float:
+    """Return the scrape wait above which pods count as nearly full: a tenth of the run time, between 0.2 s and 1 s."""
     run_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME) or SCRAPE_TIMEOUT_SECONDS
     return max(NOTICEABLE_WAIT_SHARE * min(run_seconds, SCRAPE_TIMEOUT_SECONDS), MIN_WAIT_SECONDS)
 
@@ -102,7 +130,7 @@ def may_be_unrelated(ctx: DecisionContext) -> bool:
 
 
 def trial_replicas(ctx: DecisionContext) -> int:
-    """Return the replicas that are being tested against the timeouts, or 0 if scrapes do not time out now."""
+    """Return the replicas that the last step has asked for, or 0 if scrapes do not time out now."""
     episode = ctx.state.scrape_timeouts
     if episode is None or episode.since is None:
         return 0
@@ -112,7 +140,12 @@ def trial_replicas(ctx: DecisionContext) -> int:
 def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
     """Begin, continue or end an episode of timeouts, and add a step of pods when one is due.
 
-    An episode outlasts interruptions of the timeouts, so that timeouts that come and go do not repeat the first step.
+    If the timeouts stop briefly, the episode continues with `since` set to None. It remembers its steps, because the
+    first step needs no evidence. Otherwise timeouts that come and go would add that step again and again.
+
+    For example, the scrapes of 4 pods time out from 12:00:00. At 12:00:30, the first step asks for 6 pods. No further
+    step is taken while those start. If all pods answer from 12:02, the episode ends at 12:04, after a whole metrics
+    window of complete metrics.
     """
     episode = ctx.state.scrape_timeouts or _begin_episode(ctx)
     if episode is None:
@@ -122,6 +155,8 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
         return None  # from now on, scale-in can remove the added pods again
     episode = _note_answers(ctx, episode)
 
+    # `current` differs from `target` only if the user has just changed `spec.replicas`. A lower count from the user
+    # replaces that of the last step.
     has_user_scaled_in = ctx.current.replicas < ctx.target.replicas
     if has_user_scaled_in or not _suggests_hidden_overload(ctx):
         return replace(episode, since=None, replicas=min(episode.replicas, ctx.current.replicas))
@@ -134,17 +169,23 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
 
 def _begin_episode(ctx: DecisionContext) -> ScrapeTimeouts | None:
     """Return a new episode if the scrapes suggest an overload, and otherwise None."""
-    # Pods with cohort counters measure their own queue, and a queue worker gets no requests that could delay a scrape.
+    # Two kinds of pods need no episode. Pods that export the cohort counters have a gate or a client library, which
+    # measures their queue. Pods that take jobs from a message broker get no requests that could delay a scrape.
     scrapes_wait_with_runs = not ctx.state.capacity.has_cohort_counters and ctx.policy.replicas.queue is None
     if not (scrapes_wait_with_runs and _suggests_hidden_overload(ctx)):
         return None
-    # The lost scrapes make this signal untrusted, but its value is still the best estimate of the earlier rate.
+    # The lost scrapes make the five-minute rate untrusted, so `ctx.value` would return None. Its raw value is still the
+    # best estimate of the rate before the timeouts.
     usual_rate = ctx.observation.signal(SignalName.REQUEST_RATE_300).value or 0.0
     return ScrapeTimeouts(since=None, rate_before=usual_rate, highest_rate=usual_rate)
 
 
 def _suggests_hidden_overload(ctx: DecisionContext) -> bool:
-    """Return whether scrapes suggest an overload that the agent's metrics cannot show: they are lost or impossible."""
+    """Return whether the scrapes suggest an overload that the agent's own metrics cannot show.
+
+    Either most scrapes time out, so that there are no metrics. Or scrapes wait long, and the counter of completed runs
+    yields an impossible rate, so that the metrics are unusable.
+    """
     has_impossible_counters = ctx.observation.signal(SignalName.REQUEST_RATE_60).health is Health.INVALID
     return most_time_out(ctx) or (has_impossible_counters and _is_wait_long(ctx))
 
@@ -161,6 +202,7 @@ def _add_step_if_justified(ctx: DecisionContext, episode: ScrapeTimeouts) -> Scr
     """Return the episode with more pods. The first step needs no evidence that the load is the cause. Later ones do."""
     is_overload = _have_new_pods_filled_up(ctx, episode) or _has_other_sign_of_overload(ctx, episode)
     is_first_step = not episode.steps
+    # The operator never scales in pods that keep state in memory, so pods added on a guess would stay forever.
     can_be_undone = not ctx.policy.state_in_memory
     if not (is_first_step or is_overload) or not can_be_undone:
         return episode
@@ -178,7 +220,11 @@ def _add_step_if_justified(ctx: DecisionContext, episode: ScrapeTimeouts) -> Scr
 def _have_new_pods_filled_up(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
     """Return whether a pod answered after the first step, and then all scrapes timed out again.
 
-    A blocked network lets no new pod answer. A slow metrics page lets one answer by luck, so this counts only once.
+    That sequence shows an overload: a new pod answers while it is empty, and stops when it has filled up. Behind a
+    blocked network, no new pod would answer at all.
+
+    A metrics page that is merely slow can produce the same sequence by luck. The sign therefore justifies only the
+    second step, and no later one.
     """
     return episode.steps == 1 and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
 

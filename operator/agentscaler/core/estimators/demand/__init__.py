@@ -1,9 +1,9 @@
-"""How much work there is, and where it waits. Start with `load`.
+"""How much work does the service have, and where does it wait? Start with `load`.
 
 - `load` measures the running and queued runs in the pods, and forecasts them.
-- `routing` learns how evenly the load balancer spreads them.
-- `admission` keeps the runs of a burst in the shared queue until new pods are ready.
-- `queue` reads the jobs that wait in a message broker.
-- `background` reads the work that no request shows.
+- `routing` learns how evenly the load balancer spreads those runs over the pods.
+- `admission` makes pods admit fewer runs during a burst, so that the waiting runs can move to new pods.
+- `queue` counts the jobs of a service that takes its work from a message broker.
+- `background` counts work that has no open request, such as work that continues after a response.
 - `sleep` decides when a service without requests may have no pods.
 """

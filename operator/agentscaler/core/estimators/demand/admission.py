@@ -1,8 +1,11 @@
 """How many runs should a pod admit while a burst waits for new pods?
 
-A run in the shared queue moves to the first new pod. A run that a pod has admitted stays there, even if it only waits
-for one of the agent's threads. During a burst, pods with a small or unknown capacity therefore get fewer workers, so
-that the excess runs stay in the queue.
+With a *shared queue*, the gates of a service pass waiting runs to any pod that has a free worker, including a new pod.
+A run that a pod has admitted stays there, even if it only waits for one of the agent's threads. A pod with many workers
+could thus admit a whole burst, serve it slowly, and leave nothing for the new pods.
+
+During a burst, the operator therefore lowers the workers, and so *holds back* the excess runs in the queue. It does so
+only for pods with few *trusted runs*. Those are the runs that a pod is known or assumed to serve at full speed.
 
 Invariant: runs are held back only if they can move to pods that the operator adds, and only as many as the queues hold.
 
@@ -21,25 +24,40 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE, Mode
 
 ADMITTED_FACTOR = 2
-"""A pod admits at least this multiple of its trusted runs, so that an agent with more room can still show it."""
+"""A pod admits at least this multiple of its trusted runs.
+
+The agent may be able to serve more than it is trusted with, and the operator can learn that only if a pod gets more.
+"""
 MAX_TRUSTED = 12
-"""Pods that are trusted with more runs hold nothing back. They clear their workers within a few run times, so it would
-gain little."""
+"""Pods with more trusted runs than this keep all their workers.
+
+Such a pod finishes all the runs that it has admitted within a few run times, so holding runs back would gain little.
+"""
 BURST_GROWTH = 2
 """Workers and queues together must hold this multiple of the load, because a burst grows until new pods are ready."""
 
 
 def burst_workers(ctx: DecisionContext) -> int | None:
-    """Return the most workers while the load is far above what the ready pods are trusted with, else None."""
+    """Return the most workers per pod while the load is far above the trusted runs of all ready pods, else None.
+
+    The result is the higher of two numbers:
+
+    - The runs that a pod can start before new pods are ready. If pods start in 30 s and runs take 10 s, a pod with 8
+      trusted runs starts 8 at once and 3 * 8 more in that time, so it admits 32.
+    - The runs that would overflow the gate's queue of 100 if the burst doubled. With 80 runs per pod, those are 2 * 80
+      - 100 = 60. The gate would otherwise reject them.
+    """
     work = ctx.work
     trusted = trusted_runs(ctx)
     if work is None or trusted > MAX_TRUSTED or not _can_hold_back(ctx):
         return None
-    # A load up to one step above the trusted runs is the ordinary exploration of a higher concurrency.
+    # The operator deliberately lets pods have up to 1.5 times their trusted runs, to learn whether they can serve more.
+    # Such a load is no burst.
     if max(work.sustained_load, work.load) <= EXPLORATION_STEP * trusted * ctx.serving_pods:
         return None
 
-    # Short runs get their turn inside the agent before a new pod could take them, so more of them are admitted.
+    # A *turn* is one run time, in which a pod serves its trusted runs once. A run that the agent starts before new pods
+    # are ready gains nothing from waiting in the queue.
     turns_until_new_pods = 1 + ctx.state.startup.seconds / (ctx.value(SignalName.SERVICE_TIME) or inf)
     useful_workers = max(ADMITTED_FACTOR, turns_until_new_pods) * trusted
     runs_beyond_queue = BURST_GROWTH * work.load / ctx.serving_pods - DEFAULT_QUEUE_SIZE
@@ -53,11 +71,14 @@ def _can_hold_back(ctx: DecisionContext) -> bool:
 
 def _queued_runs_can_move(ctx: DecisionContext) -> bool:
     """Return whether the gates share a queue that has room, and nothing ties a run to its pod."""
+    # Only gates that share their queue export their connections to each other.
     has_shared_queue = ctx.value(SignalName.PEER_LINKS) is not None
     if not has_shared_queue:
         return False
     queue_lacks_room = ctx.policy.has_short_queue or ctx.value(SignalName.REJECTED_RATE)
     runs_are_tied_to_pod = ctx.policy.state_in_memory or ctx.value(SignalName.SESSIONS)
+    # A nested run is a request that a run makes to its own service. Gates admit such runs above the worker limit if all
+    # workers wait for them. Fewer workers would make that shortage worse.
     nested_runs_need_workers = ctx.value(SignalName.EXTRA_RUN_RATE)
     return not (queue_lacks_room or runs_are_tied_to_pod or nested_runs_need_workers)
 
@@ -70,5 +91,8 @@ def _controls_pods_and_workers(ctx: DecisionContext) -> bool:
 
 
 def _workers_can_return(ctx: DecisionContext) -> bool:
-    """Return whether the operator could raise the workers again. It does so only if it knows how many fit."""
+    """Return whether the operator could raise the workers again after the burst.
+
+    It raises workers only if it knows how many runs fit into a pod's memory. Without that, they would stay low.
+    """
     return fit(ctx, conservative=True) is not None

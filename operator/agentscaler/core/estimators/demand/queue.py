@@ -1,12 +1,16 @@
 """How many jobs does a queue worker have, and can those numbers be trusted?
 
-A *queue worker* is a service whose pods take their jobs from a message broker instead of receiving requests. The
-broker's metrics give its *external demand*:
+A *queue worker* is a service whose pods take their jobs from a message broker instead of receiving requests. In this
+file, the *queue* is that of the broker, and not that of a gate. The user configures Prometheus queries for the broker's
+metrics in `externalDemand`. They give the service's *external demand*:
 
     demand = waiting jobs + running jobs
 
 The waiting jobs alone are not enough, because there are none whenever the pods keep up, even if all of them are busy.
-This module also says when a busy pod may be removed, and builds the conditions that report on both.
+The running jobs can come from the broker, from the pods' own metrics, or from gates. A gate cannot see a job, but it
+estimates the running jobs from the provider calls that pass through it.
+
+This module also says when a busy pod may be removed, and builds the status conditions about the queue and its jobs.
 
 Invariant: a service is without pods only while its queue is known to be empty.
 
@@ -32,28 +36,36 @@ from agentscaler.core.model.target import Target
 
 
 def is_only_source(policy: Policy, target: Target, observation: Observation, state: ControllerState) -> bool:
-    """Return whether the queue is all there is to scale on.
+    """Return whether the service is scaled on its queue alone, because no metrics of the pods are expected.
 
-    That differs from pod metrics that have gone missing, which is a failure and stops scale-in.
+    Many queue workers export no metrics of their own, and must still scale in. But if pods should export their runs and
+    do not, that is a failure, which has to stop scale-in. This function tells the two cases apart.
     """
     queue = policy.replicas.queue
     if queue is None:
         return False
+    # The pods' metrics come from a gate that the jobs do not pass through, so they say nothing about the jobs.
     if queue.pod_metrics is PodMetrics.IGNORED or target.worker_gate:
         return True
 
+    # No metrics are expected without pods, or just after a service that scales to zero has got its first pods.
     has_no_scraped_pods = target.replicas == 0 or (
         queue.idles and is_waking(target.replicas, state, observation.evaluated_at)
     )
     if has_no_scraped_pods:
         return observation.at_least(SignalName.IN_FLIGHT) is None
 
+    # Metrics are expected if the spec implies them, or if pods with the same image have exported them before.
     expects_pod_metrics = queue.pod_metrics is PodMetrics.REQUIRED or state.reporting_image == target.image
     return not expects_pod_metrics and observation.signal(SignalName.IN_FLIGHT).health is Health.EMPTY
 
 
 def is_waking(replicas: int, state: ControllerState, now: float) -> bool:
-    """Return whether the service had no pods so recently that its first ones need not be ready and scraped yet."""
+    """Return whether the service had no pods so recently that its first ones need not be ready and scraped yet.
+
+    For example, the service has 3 replicas, and its recent changes were +1 and then +2. They add up to 3, so it had no
+    pods before them. Changes count as recent for as long as a pod may take to start, which is at least 120 s.
+    """
     since = now - overdue_after_seconds(state.startup)
     newest_changes_first = [change.amount for change in reversed(state.changes) if change.at > since]
     # If the last few changes add up to the current replicas, the service had none before them.
@@ -61,7 +73,10 @@ def is_waking(replicas: int, state: ControllerState, now: float) -> bool:
 
 
 def reporting_image(ctx: DecisionContext) -> str | None:
-    """Return the last image whose pods have exported their runs. If such pods export none later, that is a failure."""
+    """Return the last container image whose pods have exported their runs in flight.
+
+    If pods with that image export nothing later, `is_only_source` knows that their metrics have failed.
+    """
     exports_runs = ctx.policy.replicas.queue is not None and ctx.value(SignalName.IN_FLIGHT) is not None
     # During a rollout, the metrics may come from the pods of the old image.
     if exports_runs and not ctx.target.rolling_out:
@@ -70,7 +85,7 @@ def reporting_image(ctx: DecisionContext) -> str | None:
 
 
 def idles(ctx: DecisionContext) -> bool:
-    """Return whether the regular minimum is zero, so that the service has no pods while its queue is empty."""
+    """Return whether the service has no pods while its queue is empty: its minimum outside of schedules is zero."""
     return ctx.policy.replicas.queue is not None and ctx.policy.replicas.queue.idles
 
 
@@ -93,10 +108,11 @@ def is_partial(ctx: DecisionContext) -> bool:
 
 
 def is_blind(ctx: DecisionContext) -> bool:
-    """Return whether a new job could go unnoticed."""
+    """Return whether the queries of the queue have failed, so that a new job could go unnoticed."""
     if ctx.policy.replicas.queue is None or is_known(ctx.policy, ctx.observation):
         return False
-    # A lower bound is tolerated briefly, as after one failed query. `known_since` is cleared once it has lasted.
+    # Incomplete data, which gives a lower bound, is tolerated for a short time, as after one failed query. `core.learn`
+    # sets `known_since` to None once the data has been incomplete for longer.
     is_brief_gap = has_lower_bound(ctx.policy, ctx.observation) and ctx.state.known_since is not None
     return not is_brief_gap
 
@@ -117,7 +133,12 @@ def _source_of_running_jobs(policy: Policy) -> RunningJobs:
 
 
 def demand(ctx: DecisionContext) -> float | None:
-    """Return a lower bound of the waiting and running jobs, or None if the waiting ones are unknown."""
+    """Return a lower bound of the waiting and running jobs, or None if the waiting ones are unknown.
+
+    The gates' estimate is a lower bound of the same running jobs that the broker or the pods report, so the higher
+    number counts, and not the sum. For example, 10 jobs wait, the broker reports 4 running jobs, and the gates see 6.
+    The demand is 16.
+    """
     reported = ctx.observation.at_least(SignalName.EXTERNAL_DEMAND)
     if reported is None:
         return None
@@ -137,15 +158,20 @@ def demand(ctx: DecisionContext) -> float | None:
 
 
 def _max_counted_running_jobs(ctx: DecisionContext) -> float:
-    """Return how many of the broker's running jobs count as demand.
+    """Return the most running jobs that count as demand.
 
-    Some brokers include the jobs that a pod has only reserved, such as tasks with a countdown. New pods could not take
-    those, so they count only as far as they keep the current pods.
+    Some brokers report a job as running when a pod has only reserved it, such as a Celery task that is to start later.
+    New pods could not take over those jobs. The running jobs therefore count only up to the target of the current pods:
+    enough to keep those pods, but not to add any.
+
+    For example, 2 pods with a target of 10 jobs each have reserved 500 jobs. Only 20 count, so the service keeps 2 pods
+    instead of growing to 50.
     """
     replicas = ctx.policy.replicas
     if replicas.queue is None or not replicas.queue.counts_reserved:
         return inf
-    # Starting pods hold no jobs. If they counted, every decision would add the same waiting jobs on top again.
+    # Only ready pods count. If starting pods did, each scale-out would raise this limit. The same waiting jobs would
+    # then be added on top of it, and cause another scale-out in every decision.
     pods_with_jobs = max(min(ctx.target.ready_replicas, ctx.target.replicas), 1)
     return (replicas.external_target or 1.0) * pods_with_jobs
 
@@ -176,17 +202,24 @@ def running_jobs(ctx: DecisionContext) -> float | None:
 
 
 def finishes_jobs(ctx: DecisionContext) -> bool:
-    """Return whether a busy pod can be removed without losing a job, according to the user."""
+    """Return whether a busy pod can be removed without losing a job, according to the user.
+
+    The user must state that a pod finishes its jobs after SIGTERM (`spec.jobs.finishOnSigterm`). If the user also
+    states how long the longest job takes (`spec.jobs.maxDurationSeconds`), that must fit into the grace period.
+    """
     jobs = ctx.policy.jobs
     return jobs.finish_on_sigterm and (jobs.max_seconds or 0) <= ctx.target.grace_seconds
 
 
 def max_busy_pods(ctx: DecisionContext) -> int | None:
-    """Return the most pods that would lose a job if removed, or None unless the gates show which pods those are."""
+    """Return the most pods that would lose a job if they were removed.
+
+    The result is None if the gates do not show which pods those are, or if no pod would lose a job anyway.
+    """
     return None if finishes_jobs(ctx) else background.max_busy_pods(ctx, running_jobs(ctx))
 
 
-# Conditions
+# The conditions in the status of the AgentDeployment
 
 
 def metrics_available(ctx: DecisionContext) -> Condition | None:
@@ -222,7 +255,11 @@ def _why_blind(ctx: DecisionContext) -> tuple[str, str]:
 
 
 def grace_period(ctx: DecisionContext) -> Condition | None:
-    """Return the GracePeriodTooShort condition, or None if there is nothing to say about the jobs."""
+    """Return the GracePeriodTooShort condition, or None if there is nothing to say about the jobs.
+
+    The condition warns that jobs take longer than a terminating pod has to finish them. Its status is unknown if the
+    operator may remove busy pods, but the user has not stated how long jobs take.
+    """
     kind = ConditionType.GRACE_PERIOD_TOO_SHORT
     jobs = ctx.policy.jobs
     grace_seconds = ctx.target.grace_seconds

@@ -1,6 +1,6 @@
 """How evenly does the load balancer spread runs over the pods?
 
-The answer is learned from where runs wait. There are three cases:
+The answer determines how many pods a load needs. It is learned from where runs wait. There are three cases:
 
 - With one shared queue, or least-loaded routing, a run waits only if every worker is busy.
 - A Kubernetes Service picks a pod at random, so runs are *stranded* at a full pod while other pods have idle workers.
@@ -8,7 +8,13 @@ The answer is learned from where runs wait. There are three cases:
 - Clients that keep their connections may not reach new pods at all. The load is then *uneven*, and more pods do not
   help.
 
-Gates that share their queue report whether they reach each other. That is evidence too, and no run has to wait for it.
+The *stranded share* is the evidence for separate queues, from 0 to 1. It is a moving average over the scrapes that show
+a full pod next to idle workers. Such a scrape counts as 1 if a queue has grown, and as 0 if no run waits.
+
+Gates that share their queue also report their *links*: to how many of the other gates each one is connected. Missing
+links are evidence of separate queues too, and they show before any run has had to wait.
+
+A run is *late* if it waits for longer than the target of the queue-wait objective.
 
 Invariant: a queue counts as evidence only if workers are idle at the same time, and no provider holds the runs back.
 
@@ -29,19 +35,26 @@ from agentscaler.core.model.state import Routing, Sample, Work
 from agentscaler.core.model.values import replace
 
 EVIDENCE_WEIGHT = 0.05
-"""The weight of one informative scrape in the *stranded share*, which therefore averages about 20 such scrapes."""
+"""The weight of one scrape in the stranded share, which therefore averages about the last 20 scrapes with evidence."""
 SEPARATE_QUEUES = 0.13
-"""The stranded share from which each pod is taken to have its own queue. Three scrapes reach it, and a stray one during
-a scale-out does not."""
+"""The stranded share from which each pod is taken to have its own queue.
+
+Three scrapes with stranded runs reach it. A single one, which can happen during any scale-out, does not.
+"""
 EVIDENCE_HALF_LIFE_SECONDS = 4 * 3600.0
-"""The stranded share also fades with this half-life. After the load balancing has improved, pods with so much headroom
-are never full, so no scrape could show the improvement."""
+"""The stranded share also fades with this half-life, even without new evidence.
+
+Pods that are sized for separate queues have so much headroom that they are rarely full. If the load balancing improves,
+no scrape could show that, and without the fading the extra pods would stay forever.
+"""
 IDLE_SHARE = 0.1
 """The share of all workers that must be idle for a queue to count as evidence. Pods are scraped at different times, so
 a few workers can seem idle although none was."""
 MAX_LATENESS_RATIO = 3.0
-"""The allowed share of late runs is divided by the square of the ratio of late runs to their aim. That ratio counts up
-to this value, which bounds the pods that a bad day adds."""
+"""The highest `lateness_ratio` that `safe_concurrency` uses, which bounds the pods that a bad day adds.
+
+That ratio is the late runs of about the last day, divided by the number that the operator aims for.
+"""
 MIN_UTILIZATION = 0.25
 """The lowest share of its workers that a pod is sized to keep busy. With very few workers and long runs, no affordable
 number of pods meets the objective behind random routing."""
@@ -58,7 +71,9 @@ def learn_routing(ctx: DecisionContext) -> Routing:
     work = ctx.work
     if work is None or not work.certain or work.at == old.scraped_at:
         return old
-    if _runs_wait_for_provider(ctx):  # That leaves workers idle next to a queue, whatever the routing is.
+    # Gates keep runs queued while the provider is unavailable. Workers are then idle next to a queue whatever the
+    # routing is, so the scrape is no evidence.
+    if _runs_wait_for_provider(ctx):
         return replace(old, stuck=None, uneven=False)
 
     stuck = _stuck_queue(ctx, work)
@@ -68,13 +83,17 @@ def learn_routing(ctx: DecisionContext) -> Routing:
 
 
 def _runs_wait_for_provider(ctx: DecisionContext) -> bool:
-    """Return whether the provider fails, a circuit breaker is not closed, or calls wait for their turn."""
+    """Return whether the model provider fails, a circuit breaker is not closed, or runs wait for a rate limit."""
     calls_are_held = ctx.amount(SignalName.BREAKER_STATE) or ctx.amount(SignalName.PROVIDER_WAIT_RATIO)
     return ctx.state.upstream_bad_since is not None or bool(calls_are_held)
 
 
 def _available_workers(ctx: DecisionContext, work: Work) -> float:
-    """Return the workers of all ready pods, without those that a fair queue leaves idle on purpose."""
+    """Return the workers of all ready pods that could take a queued run.
+
+    A gate that divides its workers fairly among clients leaves some *spare workers* idle on purpose. They are
+    subtracted, because they are no sign of bad routing.
+    """
     all_workers = ctx.amount(SignalName.WORKER_LIMIT) * min(work.pods, ctx.target.ready_replicas)
     return all_workers - ctx.amount(SignalName.SPARE_WORKERS)
 
@@ -87,6 +106,7 @@ def _stranded_share(ctx: DecisionContext, work: Work) -> float:
     previous = scrapes[-2] if len(scrapes) > 1 else work
     has_same_pods = previous.at < work.at and previous.pods == work.pods
     pods_have_applied_workers = ctx.amount(SignalName.WORKER_LIMIT) == ctx.applied_workers
+    # New pods or newly raised workers are idle for a moment next to an old queue, whatever the routing is.
     if not (has_same_pods and pods_have_applied_workers):
         return share
 
@@ -96,7 +116,12 @@ def _stranded_share(ctx: DecisionContext, work: Work) -> float:
 
 
 def _evidence_from_queue(ctx: DecisionContext, work: Work, previous: Work) -> float | None:
-    """Return 1 if a queue grew next to idle workers, 0 if a pod was full next to them without a queue, else None."""
+    """Return what the last two scrapes say about separate queues. Both must show idle workers to say anything.
+
+    - 1: The queue has grown, so runs wait although workers are idle.
+    - 0: A pod is full and no run waits, so further runs seem to reach the other pods.
+    - None: The scrapes show neither.
+    """
     available = _available_workers(ctx, work)
     idle_at_both_scrapes = available - max(work.running, previous.running)
     has_idle_workers = idle_at_both_scrapes >= max(IDLE_SHARE * available, 1.0)
@@ -113,8 +138,12 @@ def _evidence_from_queue(ctx: DecisionContext, work: Work, previous: Work) -> fl
 def _evidence_from_peer_links(ctx: DecisionContext, pods: float, stranded_share: float) -> float | None:
     """Return the share of the links between gates that are missing, or None if that says nothing about queues.
 
-    Missing links may always raise the stranded share. Intact links may lower it only while runs move between pods and
-    there are no sessions, whose runs cannot move. Otherwise only the observed waits can lower it.
+    For example, each of 4 gates should be connected to the 3 others, which makes 12 links. If they report 6, the
+    evidence is 0.5.
+
+    Missing links may always raise the stranded share. Intact links do not prove that runs can move, however: a run that
+    belongs to a client's session must wait for the pod that has the session. Intact links therefore lower the share
+    only while gates do pass runs to each other, and no pod has sessions.
     """
     links = ctx.value(SignalName.PEER_LINKS)
     if links is None or pods < 2:
@@ -128,7 +157,11 @@ def _evidence_from_peer_links(ctx: DecisionContext, pods: float, stranded_share:
 
 
 def _stuck_queue(ctx: DecisionContext, work: Work) -> Sample | None:
-    """Return since when a long queue has stood next to a whole pod's idle workers, and its length then; or None."""
+    """Return since when a long queue has stood next to a whole pod's idle workers, and its length then; or None.
+
+    A queue is long if it cannot drain within the queue-wait objective (`work.surge`), and holds at least half of a
+    pod's workers and a quarter of the running runs.
+    """
     workers = ctx.amount(SignalName.WORKER_LIMIT)
     idle_workers = _available_workers(ctx, work) - work.running
     is_queue_short = not work.surge or work.queued < max(workers / 2, work.running / 4)
@@ -144,12 +177,16 @@ def _stuck_queue(ctx: DecisionContext, work: Work) -> Sample | None:
 
 
 def has_separate_queues(ctx: DecisionContext) -> bool:
-    """Return whether runs have been seen to wait at one pod while others had idle workers, or sharing fails."""
+    """Return whether each pod has to be sized for its own queue, because runs cannot move to idle workers elsewhere."""
     return ctx.state.routing.stranded_share >= SEPARATE_QUEUES
 
 
 def reached_replicas(ctx: DecisionContext) -> int | None:
-    """Return the pods that get traffic, plus spares for clients that reconnect; None unless the load is uneven."""
+    """Return the most replicas that are useful while the load is uneven, or None if it is not.
+
+    Those are the pods that get traffic, plus spares for clients that reconnect. For example, 32 running runs fill 4
+    pods of 8 workers. With 2 spares, the result is 6, however long the queue is.
+    """
     if not ctx.state.routing.uneven or ctx.work is None:
         return None
     busy_pods = ceil(ctx.work.running / max(ctx.amount(SignalName.WORKER_LIMIT), 1.0))
@@ -161,22 +198,29 @@ def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
     """Return the mean runs at which a pod with its own queue meets the queue-wait objective.
 
     The result is None if the pods share a queue, if there is no such objective, or if the run time is unknown.
+
+    For example, the objective is a p95 wait of 5 s, and runs take 10 s. Then 5 % of the runs may wait for longer than
+    0.5 run times. `_late_share` computes that share for any mean number of runs. With 8 workers, it reaches 5 % at a
+    mean of about 5.2 runs.
     """
     objective = ctx.policy.objectives.queue_wait
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
     if objective is None or not run_seconds or not has_separate_queues(ctx):
         return None
 
-    # If too many runs have been late, aim for fewer than the objective allows. If none has, allow more.
+    # The formula is only a model, so correct it by experience. `lateness_ratio` is above 1 if too many runs have been
+    # late in about the last day, and below 1 if few have. A ratio of 2 turns an allowed 5 % into 1.25 %.
     late_share = (1.0 - objective.quantile) / min(lateness_ratio(ctx), MAX_LATENESS_RATIO) ** 2
     late_share = min(max(late_share, 1e-6), 0.5)
 
-    # The allowed wait, in run times. The formula assumes exponential durations, whose relative variance is 1. Waits
-    # scale with (1 + variance) / 2 for other durations (Allen-Cunneen approximation).
+    # Express the allowed wait in run times. `_late_share` assumes exponentially distributed run times, whose relative
+    # variance is 1. For other run times, waits are (1 + variance) / 2 times as long (the Allen-Cunneen approximation),
+    # so the allowed wait is divided by that factor.
     allowed_wait = objective.target_seconds / run_seconds * 2 / (1.0 + ctx.duration_variance)
     allowed_wait = min(max(allowed_wait, 1e-3), 1e3)
 
-    # Rounding to steps of about 10 % makes the result cacheable, and keeps noise from moving it.
+    # Rounding a logarithm to one decimal moves the value in steps of about 10 %. That makes the result cacheable, and
+    # keeps noise from moving it.
     return _highest_safe_load(workers, round(log(allowed_wait), 1), round(log(late_share), 1))
 
 
@@ -195,11 +239,16 @@ def _highest_safe_load(workers: int, log_allowed_wait: float, log_late_share: fl
 
 
 def _late_share(workers: int, load: float, allowed_wait: float) -> float:
-    """Return the share of the runs that wait longer than `allowed_wait` run times in an M/M/c queue."""
+    """Return the share of a pod's runs that wait for longer than `allowed_wait` run times.
+
+    `load` is the pod's mean number of running runs. The pod is modeled as an M/M/c queue, the textbook model of c
+    workers with one queue, random arrivals and exponentially distributed run times.
+    """
     # Erlang B, by its recurrence: the share of the runs that would find all workers busy if there were no queue.
     blocked_share = 1.0
     for worker_count in range(1, workers + 1):
         blocked_share = load * blocked_share / (worker_count + load * blocked_share)
-    # Erlang C: the share of the runs that wait at all. Their waits are exponential.
+    # Erlang C: the share of the runs that wait at all. Of those, the share that still waits after t run times is
+    # exp(-(workers - load) * t).
     waiting_share = blocked_share / (1.0 - load / workers * (1.0 - blocked_share))
     return waiting_share * exp((load - workers) * allowed_wait)

@@ -1,12 +1,18 @@
 """When may a service without requests have no pods, and when must its standby run?
 
-A service that *sleeps* has no pods. The *standby* is a gate without an agent. It holds the requests that arrive in the
-meantime, and reports them so that the operator starts pods.
+A service that *sleeps* has no pods. In their place runs the *standby*, a gate without an agent. The standby *holds* the
+requests that arrive in the meantime: it keeps their connections open, and forwards them once a pod is ready. It also
+reports them, so that the operator starts pods, or *wakes* the service.
 
     awake -> idle: start the standby -> overlap -> asleep -> request: start pods -> overlap -> stop the standby
 
-Load balancers learn of a new pod with a delay, so the standby and the pods overlap in both directions. No phase is
-stored. Each follows from the live state, so a new leader continues from any of them.
+Load balancers learn of a new pod with a delay. The standby and the pods are therefore both ready for a while, the
+*overlap*, before either stops. No phase is stored. Each follows from the live state, so the operator can restart in any
+of them.
+
+Three fields of `Standby` recur below. `request` describes a request that has found no pod, and is empty if there is
+none. `problem` says why the standby could not wake the service. `clash` says why a standby would do harm, for example
+because a PodDisruptionBudget would count it as a pod of the agent.
 
 Invariant: a service is without pods only while a ready standby would hold a request and report it.
 
@@ -57,7 +63,7 @@ def needs_no_pods(ctx: DecisionContext) -> bool:
 
 
 def standby_can_take_over(ctx: DecisionContext) -> bool:
-    """Return whether the standby can take the place of the pods now."""
+    """Return whether the standby can take the place of the pods now, so that the last pod may be removed."""
     policy = ctx.policy.replicas.sleep
     state = standby(ctx)
     if policy is None or state.ready_at is None or not may_wake(ctx):
@@ -65,9 +71,10 @@ def standby_can_take_over(ctx: DecisionContext) -> bool:
     if not ctx.target.replicas:
         return True
 
-    # The samples in Prometheus are seconds old, so this idle time is read from the gates themselves.
+    # `is_idle` uses Prometheus, whose samples are seconds old and can miss a request that has just arrived. This idle
+    # time is read directly from the gates.
     is_still_idle = (state.idle_seconds or 0.0) >= policy.idle_seconds
-    # The gate of a broken agent is idle too, so a pod has to be ready.
+    # A pod that is not ready gets no requests, so a broken service looks idle too. It must not go to sleep for that.
     has_working_pod = ctx.target.ready_replicas > 0
     has_overlapped = ctx.now - state.ready_at >= _overlap_seconds(ctx)
     return is_still_idle and has_working_pod and has_overlapped
@@ -83,17 +90,20 @@ def _obstacle_before_standby_starts(ctx: DecisionContext) -> str:
     target = ctx.target
     if ctx.policy.state_in_memory:
         return "The pods keep state in memory. If they do not, remove spec.statefulness."
+    # Such a gate only forwards the agent's provider calls, and has no port for requests.
     if target.worker_gate:
         return "The gate receives no requests. Set spec.gate.port, or scale on a queue with externalDemand."
     if ctx.amount(SignalName.BYPASSING):
         return "Clients bypass the gate, so their requests would not wake the service. See the Bypassed condition."
 
-    # The series of the last pod do not end in all queries at once, so a missing one says nothing without pods.
+    # Gates that export no idle time could never show that the service is unused. Check that only while there are pods:
+    # after the last pod has left, this metric can disappear before the other metrics do.
     pods_have_metrics = target.replicas and ctx.knowledge is Knowledge.KNOWN
     if pods_have_metrics and ctx.observation.signal(SignalName.IDLE_TIME).health is Health.EMPTY:
         return "Prometheus has no agent_idle_seconds from the gates. Update their image, and do not drop that metric."
 
-    # Just after a scale-in, the terminating pod can still count as an old one. So new pods have to be missing too.
+    # Old pods alone do not prove a rollout, because a pod that terminates after a scale-in can count as an old one. A
+    # rollout also lacks some of its new pods.
     is_rolling_out = target.old_ready_replicas and target.ready_replicas < target.replicas
     if standby(ctx).has_new_template or is_rolling_out:
         return "A changed pod template must run a ready pod first. If this persists, run `kubectl rollout status`."
@@ -107,15 +117,17 @@ def may_wake(ctx: DecisionContext) -> bool:
     """Return whether the user, and any other controller of the workload, lets the operator start pods."""
     replicas = ctx.policy.replicas
     is_held_by_user = ctx.policy.paused_scale_out or ctx.is_stopped
+    # In a conflict, another controller also sets the replicas. `may_grow` says that the operator still scales out.
     is_held_by_conflict = ctx.target.conflict and not ctx.target.may_grow
     return replicas.mode is Mode.AUTO and replicas.max > 0 and not (is_held_by_user or is_held_by_conflict)
 
 
 def needs_standby(ctx: DecisionContext, replicas: int) -> bool:
-    """Return whether the standby must run beside this many pods."""
+    """Return whether the standby must run, given the replicas that the operator has just decided on."""
     if not replicas:
         return ctx.policy.replicas.sleep is not None and may_wake(ctx)
-    if standby(ctx).may_block_pod:  # The first pod may need the standby's quota or its place on a node.
+    # The first pod lacks a quota or a node. Stopping the standby may free what that pod needs.
+    if standby(ctx).may_block_pod:
         return False
     is_falling_asleep = is_idle(ctx) and _may_sleep(ctx)
     return is_falling_asleep or _is_still_needed_after_wake(ctx, replicas)
@@ -128,7 +140,12 @@ def _may_sleep(ctx: DecisionContext) -> bool:
 
 
 def _is_still_needed_after_wake(ctx: DecisionContext, replicas: int) -> bool:
-    """Return whether a running standby has to stay, because too few pods have overlapped with it."""
+    """Return whether a running standby has to stay, because too few pods have been ready for a whole overlap.
+
+    For example, the service wakes with 3 pods, which are ready at 12:00:00, 12:00:10 and 12:00:40. If the standby holds
+    no more requests, it stops 30 s after the first pod, at 12:00:30. If it still holds some, it stays until 30 s after
+    the last pod at most.
+    """
     state = standby(ctx)
     if not state.is_running:
         return False
@@ -138,8 +155,9 @@ def _is_still_needed_after_wake(ctx: DecisionContext, replicas: int) -> bool:
     overlap_seconds = 0 if state.clash else _overlap_seconds(ctx)  # A standby that does harm gets no overlap.
     ready_by = ctx.now - overlap_seconds
     overlapped_pods = sum(pod.ready_at is not None and pod.ready_at <= ready_by for pod in ctx.target.pods)
-    # Held runs may wait for further pods, so the standby then stays for all of them. If it still holds requests after
-    # that, it cannot reach the pods, and would keep failing its share of the traffic.
+    # Held requests may be waiting for further pods, so the standby then stays until all pods have overlapped with it.
+    # It stops after that even if it still holds requests. Such a standby evidently cannot reach the pods, and would
+    # keep failing the requests that the load balancer sends to it.
     required_pods = replicas if state.request else 1
     return overlapped_pods < required_pods
 
@@ -150,7 +168,7 @@ def _overlap_seconds(ctx: DecisionContext) -> int:
     return max(OVERLAP_SECONDS, policy.drain_seconds if policy is not None else 0)
 
 
-# Conditions
+# The conditions in the status of the AgentDeployment
 
 
 def is_unscraped(ctx: DecisionContext) -> bool:

@@ -1,10 +1,12 @@
-"""Sizing pods that export only their own metrics, and whose capacity the user has not stated.
+"""How many runs may a pod get, if it has no gate and the user has not stated its capacity?
 
-Such metrics can hide an overload: a pod with 4 busy threads and a long queue reports 4 runs and a normal latency.
+Such a pod exports only the agent's *own metrics*, for example those of its web framework. They can hide an overload: a
+pod with 4 busy threads and a long queue reports 4 runs and a normal latency. The operator therefore gives the pod
+little more load than it has been seen to serve.
 
-- `peak` plans a pod for clearly less than the most runs that one was seen to hold.
-- `steps` lets scale-in raise the load per pod only a little at a time.
-- `harm` detects a step that has left too few pods.
+- `peak` tracks the most runs that any pod has held at once, and plans each pod for clearly fewer.
+- `steps` lets a scale-in remove only a few pods at a time, and watches the result before it removes more.
+- `harm` detects that such a scale-in has left too few pods.
 
-`estimators.scrapes` measures the hidden wait for a thread, also for pods whose capacity the user has stated.
+`estimators.scrapes` measures how long requests wait for a thread. It also applies if the user has stated the capacity.
 """

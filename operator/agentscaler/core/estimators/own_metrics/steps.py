@@ -1,8 +1,20 @@
 """How far may a scale-in go, if a pod's capacity is unknown?
 
-The *served load* is the highest mean concurrency per pod at which the service has met its objectives for a whole
-*period* of a few minutes. A scale-in may return to that load at once. A scale-in beyond it is a *step*, which the
-operator watches until the next period is complete, and undoes if it does harm.
+This module is for pods without a gate, whose capacity the user has not stated. Nothing measures how many runs such a
+pod can serve. The operator finds out by removing a few pods at a time, and watching whether clients suffer.
+
+Terms:
+
+- A *period* is a few minutes without a scale-in, in which the service meets its objectives.
+- The *served load* is the highest mean number of runs per pod that has lasted for a whole period. It is known to be
+  harmless, so a scale-in may return to it at once.
+- A *step* is a scale-in that gives each pod more than the served load. The operator watches the step until the next
+  period is complete, and undoes it if `harm` finds that clients suffer. A *pause* of at least an hour, by default, then
+  follows.
+- The *default capacity* is 8 runs per pod (`DEFAULT_WORKERS`), which the operator assumes while it knows nothing.
+- The *metrics window* is the time that latency and error metrics cover, 2 minutes by default.
+
+In this file, `mean_load` and `total_runs` are runs of the whole service. The served load is always per pod.
 
 Invariant: scale-in raises the load per pod at most one small step above a load at which the objectives were met.
 
@@ -31,21 +43,31 @@ STEP_FACTOR = 1.25
 sooner, but overloads them more if it goes too far."""
 
 PERIOD_WINDOWS = 1.5
-"""A period lasts at least this many metrics windows plus one run time, so that the signals show only its own load."""
+"""A period lasts at least this many metrics windows plus one run time.
+
+The latency and error signals then cover only runs that started within the period.
+"""
 
 PERIOD_RUNS = 100.0
-"""The runs that a period has to complete, enough to show an error rate of a few percent. A service with few runs
-completes its period after `RECENT_SECONDS` instead."""
+"""The runs that have to complete in a period, which are enough to show an error rate of a few percent.
+
+A service with few runs completes its period after 15 minutes (`RECENT_SECONDS`) instead.
+"""
 
 SHARE_KEPT_AFTER_RELEASE = 2 / 3
-"""A new version is trusted with this share of the served load, as pods with a gate are with their measured capacity."""
+"""The share of the served load that still counts as harmless after the user deploys a new version of the agent.
+
+The new version may serve fewer runs. Pods with a gate keep the same share of their measured capacity.
+"""
 
 DEFAULT_MEAN_RUNS = 0.75 * DEFAULT_WORKERS
-"""The mean concurrency of pods that are sized for the default capacity plus headroom."""
+"""The mean runs per pod in a service that is sized for the default capacity. A quarter is left as headroom."""
 
 MAX_SLOWDOWN_ABOVE_DEFAULT = 1.05
-"""A mean above `DEFAULT_MEAN_RUNS` counts as served only while the run time has grown by at most this factor. Runs that
-wait for a pool inside the agent exceed it well before they miss an objective."""
+"""The most that runs may slow down in a period with more than `DEFAULT_MEAN_RUNS` per pod, if the period is to count.
+
+Runs that wait for a pool inside the agent slow down by this factor well before they miss an objective.
+"""
 
 REACHED_SIGMAS = 3.0
 """By chance, the concurrency of a pod reaches about this many standard deviations above its mean."""
@@ -55,12 +77,18 @@ REACHED_SIGMAS = 3.0
 
 
 def fewest_replicas(ctx: DecisionContext) -> int:
-    """Return the fewest replicas that a scale-in may leave now, or 0 if this rule does not apply."""
+    """Return the fewest replicas that a scale-in may leave now, or 0 if this rule does not apply.
+
+    For example, 12 pods have 24 runs, and the served load is 2 runs per pod. All 12 pods have to stay until a step is
+    allowed. The step may then leave 12 / 1.25, rounded up, or 10 pods. If the load falls to 8 runs, 4 pods are enough
+    without any step.
+    """
     if not ctx.has_unknown_capacity or ctx.work is None:
         return 0
     current = ctx.current.replicas
     fewest = min(_replicas_for_served_load(ctx, ctx.state.served), current)
-    # Pods that a test has shown to be useless leave without steps.
+    # `slo.experiment` may have added pods against a missed objective, and found that they do not help. Those pods may
+    # all be removed at once.
     replicas_before_test = experiment.replicas_before_futile_test(ctx)
     if replicas_before_test:
         fewest = min(fewest, replicas_before_test)
@@ -71,7 +99,12 @@ def fewest_replicas(ctx: DecisionContext) -> int:
 
 
 def may_step(ctx: DecisionContext) -> bool:
-    """Return whether the pods have served their load long enough for the next step, and nothing speaks against it."""
+    """Return whether the next step is allowed now.
+
+    A step needs a complete period (`served.may_step`), and the end of the pause after an undone step. It is also
+    refused if the pods may be too full already: if the load per pod has grown by more than a step on its own, or if
+    Prometheus' scrapes wait for a thread.
+    """
     served = ctx.state.served
     if not ctx.has_unknown_capacity or not served.may_step:
         return False
@@ -88,16 +121,27 @@ def undone_step(ctx: DecisionContext) -> ScaleInStep | None:
 
 
 def earned_runs(served: ServedLoad) -> float:
-    """Return the concurrency that pods have reached by chance while they served their highest mean load."""
+    """Return the most runs that a pod is likely to have held at once while its mean was the served load.
+
+    For example, a pod with a mean of 9 runs reaches 9 + 3 * sqrt(9) = 18 now and then. If the result is above the
+    default capacity, `core.learn` assumes it as the pod's capacity instead.
+    """
     return served.runs_per_pod + REACHED_SIGMAS * sqrt(max(served.runs_per_pod, 0.0))
 
 
 def replicas_for_growth(ctx: DecisionContext) -> int:
     """Return the replicas that keep a growing load within one step of the served load; 0 if this rule does not apply.
 
-    A load that returns, for example after a quiet night, gets the pods that have served it. For a load beyond that, a
-    low served load says little, because the pods may just never have had more. Each is then planned for at least the
-    default capacity.
+    There are two counts:
+
+    - A *returning load* is one that the service has had before, for example before a quiet night. It gets enough pods
+      to stay within one step of the served load, but no more pods than the service's highest load has needed.
+    - A *new load* is higher than any before. The served load may be low merely because the pods have never been sent
+      more, so following it would add needless pods. Each pod is therefore planned for at least the default capacity.
+
+    For example, the served load is 2 runs per pod, and the service has had at most 24 runs, on 12 pods. One step above
+    the served load is 2.5 runs per pod. A load of 20 runs gets 20 / 2.5 = 8 pods. A load of 40 gets the 12 pods of the
+    highest load so far. A load of 160 gets 160 / 8 = 20 pods.
     """
     served = ctx.state.served
     if not ctx.has_unknown_capacity or ctx.work is None or served.step is not None:
@@ -107,14 +151,16 @@ def replicas_for_growth(ctx: DecisionContext) -> int:
     replicas_at_highest_load = round(served.total_runs / harmless_runs_per_pod)
     for_returning_load = min(ceil(mean_load(ctx) / most_runs_per_pod), replicas_at_highest_load)
     for_new_load = ceil(mean_load(ctx) / max(most_runs_per_pod, DEFAULT_WORKERS))
-    # The count for a returning load only adds pods. If it also kept them, it would shorten each step of a scale-in.
+    # The count for a returning load is used only if it is a scale-out. Sizing treats the result as a minimum, and
+    # during a scale-in this count can be above what a step would leave. The step would then remove fewer pods than
+    # `fewest_replicas` allows.
     if for_returning_load > ctx.current.replicas:
         return max(for_returning_load, for_new_load)
     return for_new_load
 
 
 def _harmless_runs_per_pod(served: ServedLoad) -> float:
-    """Return the served load. Before anything is known, mostly idle pods count as harmless."""
+    """Return the served load, but at least 0.25 runs per pod. Such a pod is mostly idle, which needs no proof."""
     return max(served.runs_per_pod, experiment.MIN_CONCURRENCY)
 
 
@@ -127,7 +173,12 @@ def _replicas_for_served_load(ctx: DecisionContext, served: ServedLoad) -> int:
 
 
 def learn_served_load(ctx: DecisionContext) -> ServedLoad:
-    """Judge the last scale-in, and note the load per pod that the service has served well."""
+    """Judge the last scale-in, and note the load per pod that the service has served well.
+
+    `served.step` is the *open* step, which is being watched. It ends in one of two ways. If a period completes,
+    `_extend_period` drops the step, and the served load rises. If harm shows first, the step is marked with that harm,
+    and `undone_step` then makes the operator restore the pods.
+    """
     if not ctx.has_unknown_capacity:
         return ctx.state.served
     served = _discount_for_new_version(ctx, ctx.state.served)
@@ -136,27 +187,32 @@ def learn_served_load(ctx: DecisionContext) -> ServedLoad:
     step = served.step
     if step is not None:
         if step.harm:
-            # An undone step holds its pods for one period, until the signals no longer show the overload.
+            # The step has been undone. Keep it for the length of a period, so that the restored pods stay until the
+            # signals no longer show the overload.
             is_still_held = 0 <= ctx.now - step.at < _period_seconds(ctx)
             return served if is_still_held else replace(served, step=None)
         harm = _harm_of_step(ctx, step)
         if harm is not None:
+            # Undo the step, and start a pause before the next one.
             undone = replace(step, at=ctx.now, harm=harm.value)
             return replace(_discard_period(served), step=undone, pause=pauses.next_pause(ctx, served.pause))
 
     if ctx.work is None or _misses_objective(ctx):
         return _discard_period(served)
+    # If some pods have not reported their load, the period neither advances nor starts again.
     return _extend_period(ctx, served) if ctx.work.certain else served
 
 
 def _discount_for_new_version(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
-    """After a release, keep only a share of the served load, and forget the step and the pause."""
+    """If the agent has a new version, keep only a share of the served load, and forget the step and the pause."""
     version = ctx.target.version
     if not version or version == served.version:
         return served
     return ServedLoad(
         runs_per_pod=SHARE_KEPT_AFTER_RELEASE * served.runs_per_pod,
-        total_runs=SHARE_KEPT_AFTER_RELEASE * served.total_runs,  # the ratio stays, so a release alone adds no pods
+        # `replicas_for_growth` divides this total by the load per pod. Both shrink alike, so a new version alone adds
+        # no pods.
+        total_runs=SHARE_KEPT_AFTER_RELEASE * served.total_runs,
         version=version,
     )
 
@@ -173,7 +229,8 @@ def _note_scale_in(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
     last_hour = ctx.state.ended
     step = ScaleInStep(
         at=ctx.now,
-        # Only the last step of a larger scale-in can have exceeded the served load, so only its pods would return.
+        # One scale-in can first return to the served load, and then go one step beyond it. Only that step can do harm,
+        # so undoing it restores at most one step of pods.
         replicas_before=min(replicas + removed_pods, ceil(STEP_FACTOR * replicas)),
         load=mean_load(ctx),
         runs_per_second=run_rate(ctx),
@@ -184,6 +241,7 @@ def _note_scale_in(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
 
 
 def _pods_removed_by_last_decision(ctx: DecisionContext) -> int:
+    """Return the number of pods that the previous decision removed, or 0 if it did not scale in."""
     if not ctx.state.changes:
         return 0
     change = ctx.state.changes[-1]
@@ -191,10 +249,10 @@ def _pods_removed_by_last_decision(ctx: DecisionContext) -> int:
 
 
 def _harm_of_step(ctx: DecisionContext, step: ScaleInStep) -> Harm | None:
-    """Return the harm that a step does. The step is to blame only while the pods exceed the served load.
+    """Return the harm that a step does, or None. A step is blamed only while the load per pod exceeds the served load.
 
-    When a burst ends, fewer runs complete, and the last ones are the slowest. That looks like harm, but the pods are
-    then emptier than the served load.
+    When a burst ends, fewer runs complete, and the last ones are the slowest. `find_harm` would report that as harm.
+    But the pods then have less than the served load, so a lack of pods cannot be the cause.
     """
     is_within_served_load = (
         ctx.knowledge is Knowledge.KNOWN and _replicas_for_served_load(ctx, ctx.state.served) <= ctx.serving_pods
@@ -213,7 +271,10 @@ def _discard_period(served: ServedLoad) -> ServedLoad:
 
 
 def _extend_period(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
-    """Add this pass to the period in progress. A complete period ends the open step, and the next period begins."""
+    """Add the time since the last decision to the period in progress, or begin a period.
+
+    When the period is complete, the open step has passed its test and is dropped. The next period begins at once.
+    """
     runs_per_pod = mean_load(ctx) / max(ctx.serving_pods, ctx.target.replicas)
     new_period = GoodPeriod(since=ctx.now, lowest_runs_per_pod=runs_per_pod)
     previous = served.period
@@ -230,6 +291,7 @@ def _extend_period(ctx: DecisionContext, served: ServedLoad) -> ServedLoad:
 
 
 def _is_complete(ctx: DecisionContext, period: GoodPeriod) -> bool:
+    """Return whether a period has lasted long enough, and has had enough runs to show harm."""
     seconds = ctx.now - period.since
     is_too_short = seconds < _period_seconds(ctx)
     needs_more_runs = period.completed_runs < PERIOD_RUNS and seconds < RECENT_SECONDS
@@ -237,7 +299,12 @@ def _is_complete(ctx: DecisionContext, period: GoodPeriod) -> bool:
 
 
 def _credit_period(ctx: DecisionContext, served: ServedLoad, period: GoodPeriod) -> ServedLoad:
-    """Count the lowest load of a complete period as served, unless it is above the default and has slowed the runs."""
+    """Raise the served load to the lowest load per pod of a complete period, and allow the next step.
+
+    A period with more than `DEFAULT_MEAN_RUNS` per pod must also not have slowed the runs, because loose objectives can
+    be met by overloaded pods. For example, runs took 10 s with 5 runs per pod. A period with 7 runs per pod counts only
+    if runs take at most 10.5 s. Otherwise the served load stays, and no further step is allowed.
+    """
     is_within_default = period.lowest_runs_per_pod <= DEFAULT_MEAN_RUNS
     if is_within_default or not served.run_seconds:
         served = replace(served, run_seconds=run_seconds(ctx))  # the run time with which higher loads are compared

@@ -1,5 +1,7 @@
-"""Which runs the removal of a pod would interrupt.
+"""Which runs would the removal of a pod interrupt?
 
-- `drain` keeps the budget for runs that scale-in interrupts, and counts the pods that can be removed within it.
-- `disruption` finds the pods that a node autoscaler should not evict.
+Kubernetes gives a terminating pod a grace period, and then kills it. An agent's runs can take longer than that.
+
+- `drain` slows a scale-in, so that it interrupts only a tiny share of all runs.
+- `disruption` finds the pods that a node autoscaler, such as Karpenter, should not evict.
 """

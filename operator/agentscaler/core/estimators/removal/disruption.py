@@ -1,7 +1,8 @@
 """Which pods would lose a run if they were evicted now?
 
-An evicted pod has its termination grace period to finish its runs. The operator protects the pods whose runs would
-probably take longer from node autoscalers.
+A node autoscaler, such as Karpenter, evicts pods to empty a node. An evicted pod has its termination grace period to
+finish its runs, and a run that takes longer is interrupted, or *cut*. A pod is *at risk* if that is likely. The
+operator can annotate such pods, so that node autoscalers leave them alone.
 
 Invariant: a pod with a run that is already older than the grace period is always at risk, however short the completed
 runs were. Such a run is likely to last that long again.
@@ -33,13 +34,15 @@ def pods_at_risk(
         pods: The runs in each pod.
         oldest_run_seconds: The age of the oldest run in each pod, by the pod's name, as far as it is known.
     """
-    # The duration of background work is not measured, so all of it counts as long.
+    # Background work continues after a response, or has no request at all. Nothing measures its duration, so if there
+    # is any, all runs are assumed to outlast the grace period.
     share = 1.0 if has_background_work(ctx, pods) else outlasting_share(ctx)
 
     names = set()
     for pod in pods:
         has_old_run = oldest_run_seconds.get(pod.name, 0.0) > ctx.target.grace_seconds
-        # The expectation protects long runs while they are still young.
+        # A run that has just started may still turn out to be long. The age of the runs cannot show that, so the
+        # expected number of cut runs is checked too.
         expected_cut_runs = share * pod.runs
         if has_old_run or expected_cut_runs >= MIN_CUT_RUNS:
             names.add(pod.name)

@@ -1,14 +1,22 @@
 """How many pods may a scale-in remove without interrupting too many runs?
 
-A removed pod has its termination grace period to finish its runs. A run that takes longer is interrupted, or *cut*.
-The *cut budget* is a token bucket, in runs: every completed run adds a small share of a token, and removing a pod
-spends the runs that this is expected to cut. Idle pods cost nothing.
+A removed pod has its termination grace period to finish its runs. A run that takes longer is interrupted, or *cut*. The
+operator limits the cut runs with a token bucket, the *cut budget*, in which one token pays for one cut run. Every
+completed run adds a small share of a token. Removing a pod *costs* the runs that this is expected to cut, and has to
+wait until the budget has that many tokens. Idle pods cost nothing.
 
 Invariant: as far as the estimates hold, scale-in cuts at most `CUT_SHARE` of all runs, or one run in 12 hours if that
 is more. If no run ever ends, it removes one pod in that time.
 
 Example: 5 pods have 45 runs, and a fifth of them would outlast the grace period. The least loaded pod has about
 9 - sqrt(9) = 6 runs, so its removal cuts 1.2 runs. At 2 completed runs per second, the budget earns that in 25 minutes.
+
+Terms:
+
+- The *outlasting share* is the share of the runs in flight that would still be running after the grace period.
+- Pods have *only a gauge* if they export their runs in flight, but nothing about completed runs.
+- A *session* is the state of a client that lives in one pod between requests. It is lost with the pod.
+- *Background work* continues after a response, or has no request at all.
 """
 
 from __future__ import annotations
@@ -26,11 +34,16 @@ from agentscaler.core.model.values import last_result
 CUT_SHARE = 0.0004
 """The share of all runs that scale-in may cut: a 25th of the error budget of a 99 % SLO."""
 MAX_DRAIN_SECONDS = 12 * 3600.0
-"""In this time the budget grows by at least one run, or by a whole pod's runs if no run ever ends. Without such a
-minimum, a small service would earn too little ever to remove a pod."""
+"""The time in which the budget earns at least one run, or the cost of a whole pod if no run ever ends.
+
+Without this minimum, a service with few completed runs would earn too little ever to remove a pod.
+"""
 MAX_SAVED_REMOVALS = 1.5
-"""The budget saves up what it earns in an hour, or the cost of removing this many pods if that is more. It is above 1,
-so that a slowly earning service can afford one pod although the cost fluctuates."""
+"""The budget can save up the cost of this many pods, or what it earns in an hour if that is more.
+
+The cost of a pod fluctuates with the load. A limit of exactly one pod would shrink the savings whenever the cost falls,
+and they would be too small when it rises again.
+"""
 
 
 # What the removal of a pod costs
@@ -43,13 +56,18 @@ def cut_runs(ctx: DecisionContext) -> float:
     if work is None or not work.running:
         return 0.0
     mean_runs = work.running * _pods_per_run(ctx) / ctx.serving_pods
-    # The least loaded pod is about one standard deviation below the mean.
+    # Runs reach pods at random, so the least loaded pod is about one standard deviation, sqrt(mean), below the mean.
+    # For a small mean, that formula gives nearly 0 or less, so half of the mean is the minimum.
     runs_of_least_loaded_pod = max(mean_runs - sqrt(mean_runs), mean_runs / 2)
     return outlasting_share(ctx) * runs_of_least_loaded_pod
 
 
 def _pods_per_run(ctx: DecisionContext) -> float:
-    """Return on how many pods a run depends on average. A run that a gate has passed to a peer depends on both."""
+    """Return on how many pods a run depends on average, from 1 to 2.
+
+    With a shared queue, the gate of a full pod passes a run to another pod, and relays the response. The removal of
+    either pod then cuts the run.
+    """
     completion_rate = ctx.amount(SignalName.REQUEST_RATE_300)
     if not completion_rate:
         return 1.0
@@ -60,7 +78,8 @@ def _pods_per_run(ctx: DecisionContext) -> float:
 def outlasting_share(ctx: DecisionContext) -> float:
     """Return the share of the runs in flight that would outlast the grace period; 1 if nothing is known about them."""
     if _reports_no_completed_runs(ctx):
-        return 0.0 if queue.finishes_jobs(ctx) else 1.0  # Only the user can say whether these runs end in time.
+        # No duration is known, so only the user can say that the runs end in time (`spec.jobs.finishOnSigterm`).
+        return 0.0 if queue.finishes_jobs(ctx) else 1.0
 
     work = ctx.work
     if work is not None and work.running:
@@ -69,7 +88,10 @@ def outlasting_share(ctx: DecisionContext) -> float:
 
 
 def is_share_measured(ctx: DecisionContext) -> bool:
-    """Return whether run durations give `outlasting_share`. Otherwise it is a precaution, which may be far too high."""
+    """Return whether `outlasting_share` comes from measured run durations.
+
+    Otherwise the share is a cautious substitute, which may be far too high.
+    """
     return bool(ctx.value(SignalName.SERVICE_TIME)) and _share_by_duration(ctx) >= outlasting_share(ctx)
 
 
@@ -79,10 +101,14 @@ def _reports_no_completed_runs(ctx: DecisionContext) -> bool:
 
 
 def _share_by_duration(ctx: DecisionContext) -> float:
-    """Estimate the share of the runs in flight that outlast the grace period, from the durations of completed runs.
+    """Estimate the outlasting share from the durations of completed runs.
 
-    A run can finish only if the removal falls into its last `grace` seconds. The share of the worker time that lies in
-    such seconds is mean(min(duration, grace)) / mean(duration). This is the residual life of renewal theory.
+    A removal can come at any moment of a run. The run survives only if that moment is within one grace period of its
+    end. Of a run's whole duration, min(duration, grace) seconds are therefore safe. Over all runs, the safe share is
+    mean(min(duration, grace)) / mean(duration), and the outlasting share is the rest.
+
+    For example, the grace period is 30 s. Half of the runs take 10 s, and half take 90 s. The safe share is mean(10,
+    30) / mean(10, 90) = 0.4, so 60 % of the runs in flight would be cut.
     """
     mean_seconds = ctx.value(SignalName.SERVICE_TIME)
     if not mean_seconds:
@@ -91,10 +117,16 @@ def _share_by_duration(ctx: DecisionContext) -> float:
 
 
 def _mean_seconds_within_grace(ctx: DecisionContext, mean_seconds: float) -> float:
-    """Return the mean of min(duration, grace period).
+    """Return the mean of min(duration, grace period) over the completed runs.
 
-    It equals the area under the survival curve of the durations, from 0 to the grace period. That curve is the share of
-    the runs that last longer than each time. It is taken as linear within each bucket of the histogram.
+    Plot the share of the runs that are still running against their age. This *survival curve* falls from 1 to 0, and
+    the result is the area under it from 0 to the grace period. The histogram of run durations gives points of the
+    curve: each bucket is a pair of an upper bound and the share of the runs that have ended by then. Straight lines
+    connect the points, so each bucket adds a trapezoid.
+
+    For example, half of the runs end within 10 s, all end within 50 s, and the grace period is 30 s. From 0 to 10 s,
+    the curve falls from 1 to 0.5, which is an area of 7.5 s. From 10 to 30 s, it falls to 0.25, which adds another 7.5
+    s. The result is 15 s.
     """
     buckets = ctx.observation.service_buckets
     grace_seconds = ctx.target.grace_seconds
@@ -106,21 +138,27 @@ def _mean_seconds_within_grace(ctx: DecisionContext, mean_seconds: float) -> flo
     ended_at_lower = 0.0
     for upper_bound, ended_at_upper in buckets:
         if upper_bound > grace_seconds:
-            # The grace period ends within this bucket. If the bucket has no upper bound, the curve stays flat in it.
+            # The grace period ends within this bucket, so only the first part of the bucket counts. If the upper bound
+            # is infinite, `ending_within_width` is 0, and the curve stays flat.
             width = grace_seconds - lower_bound
             ending_within_width = (ended_at_upper - ended_at_lower) * width / (upper_bound - lower_bound)
             return area + width * (1.0 - ended_at_lower - ending_within_width / 2)
+        # The whole bucket lies within the grace period.
         area += (upper_bound - lower_bound) * (1.0 - (ended_at_lower + ended_at_upper) / 2)
         lower_bound = upper_bound
         ended_at_lower = ended_at_upper
+    # All buckets end within the grace period. Any runs beyond the last bucket count as lasting until its end.
     return area + (grace_seconds - lower_bound) * (1.0 - ended_at_lower)
 
 
 def _share_by_throughput(ctx: DecisionContext, running: float) -> float:
-    """Estimate the same share from how many runs complete within one grace period. It is negative for short runs.
+    """Estimate the outlasting share from how many runs complete within one grace period. It is negative for short runs.
 
-    Few long sessions end in ten minutes, and those may all be short ones. Their durations then say nothing about the
-    sessions that are still open, but their number does.
+    The durations cover only the runs that have ended in the last ten minutes. If some runs stay open for hours, those
+    that have ended may all be short ones, and `_share_by_duration` is far too low.
+
+    For example, 100 runs are in flight, and 0.1 runs end per second. In a grace period of 30 s, only 3 runs end, so 97
+    % would be cut.
     """
     completion_rate = ctx.value(SignalName.REQUEST_RATE_600)
     if completion_rate is None:
@@ -133,12 +171,16 @@ def _share_by_throughput(ctx: DecisionContext, running: float) -> float:
 
 
 def idle_pods(ctx: DecisionContext) -> int:
-    """Return the number of replicas that certainly have no runs, because there are fewer runs than pods."""
+    """Return the number of replicas that certainly have no runs, because there are fewer runs than pods.
+
+    For example, 5 pods have 3 runs, so at least 2 pods are idle.
+    """
     work = ctx.work
     if work is None:
         return 0
-    # At worst, each run occupies a pod of its own. But the runs of the busiest pod occupy only one. That is used for
-    # pods that export only a gauge, because no busy one of them may be removable.
+    # At worst, each run occupies a pod of its own. If the busiest pod has all 3 runs of the example, however, 4 pods
+    # are idle. This better bound is used for pods that have only a gauge. Their budget earns nothing, so idle pods may
+    # be the only ones that can ever be removed.
     runs_that_share_a_pod = max(work.busiest - 1.0, 0.0) if ctx.has_only_gauge else 0.0
     max_busy_pods = ceil(work.load * _pods_per_run(ctx) - runs_that_share_a_pod)
     return unstarted_replicas(ctx) + max(ctx.serving_pods - max_busy_pods, 0)
@@ -155,7 +197,7 @@ def unstarted_replicas(ctx: DecisionContext) -> int:
     return max(ctx.target.replicas - ctx.serving_pods - lost_readiness, 0)
 
 
-# Workloads whose controller chooses the pods to remove, such as a StatefulSet
+# Workloads whose controller chooses the pods to remove, such as a StatefulSet. A `Removal` lists the candidates.
 
 
 def leaving_pods(removal: Removal) -> tuple[PodLoad, ...]:
@@ -169,7 +211,14 @@ def leaving_pods(removal: Removal) -> tuple[PodLoad, ...]:
 
 
 def drainable_pods(ctx: DecisionContext, removal: Removal) -> int:
-    """Count the `leaving_pods` up to the first one that has to stay, or that the budget does not cover."""
+    """Return how many pods a scale-in may remove, if the workload's controller removes them in its own order.
+
+    The count stops at the first pod that has sessions or background work, or that the budget cannot pay for. No later
+    pod can be removed without that one.
+
+    For example, the next three pods have 0, 2 and 10 runs, and the outlasting share is 0.1. A budget of 0.5 runs pays
+    for the first two pods, which cost 0.2 together, but not for the third.
+    """
     share = outlasting_share(ctx)
     may_run_in_background = has_background_work(ctx, removal.pods)
 
@@ -183,7 +232,11 @@ def drainable_pods(ctx: DecisionContext, removal: Removal) -> int:
 
 
 def has_background_work(ctx: DecisionContext, pods: Iterable[PodLoad]) -> bool:
-    """Return whether the pods report work beyond the service's runs in flight. Its duration is not measured."""
+    """Return whether the pods have background work, whose duration is not measured.
+
+    `PodLoad.runs` includes such work, and the signal of the runs in flight does not. A difference of at least one run
+    therefore shows it.
+    """
     return sum(pod.runs for pod in pods) >= ctx.amount(SignalName.IN_FLIGHT) + 1
 
 
@@ -205,8 +258,10 @@ def cut_budget_after(ctx: DecisionContext, removed_pods: int) -> float:
 def _min_income_per_second(ctx: DecisionContext, cost_per_pod: float) -> float:
     """Return the tokens that the budget gains per second even if few runs complete."""
     if _reports_no_completed_runs(ctx):
-        return 0.0  # A gauge alone does not show that runs never end.
-    # If some runs end, the long ones are healthy sessions, and only one of them may be cut. If none ends, they hang.
+        # A gauge does not show whether runs end. The runs may all be healthy, so none may be cut.
+        return 0.0
+    # If some runs end, the agent works, and its long runs are probably wanted. Only one of them may then be cut in
+    # `MAX_DRAIN_SECONDS`. If no run ends, the runs probably hang, and all runs of one pod may be cut in that time.
     some_runs_end = bool(ctx.amount(SignalName.REQUEST_RATE_600))
     runs = min(cost_per_pod, 1.0) if some_runs_end else cost_per_pod
     return runs / MAX_DRAIN_SECONDS

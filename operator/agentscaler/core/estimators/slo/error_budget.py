@@ -1,8 +1,10 @@
 """Do so many runs fail that the operator should not reduce capacity?
 
-The *error budget* is the share of runs that the error objective allows to fail. Like a burn-rate alert, this module
-checks it over two windows. The long one, about an hour, shows that the failures matter. The short one, the metrics
-window, shows that they continue.
+Runs that fail early make the load look low, so a failing service could be scaled in just when it needs its pods.
+
+The *error budget* is the share of runs that the error objective allows to fail. The budget *burns* if more runs fail
+than that. Like a burn-rate alert, this module checks two windows. The long one, about an hour, shows that the failures
+matter. The short one shows that they continue. It is the *metrics window*, 2 minutes by default.
 
 Invariant: neither one failed run in a quiet minute nor an outage that has ended is a reason to keep pods.
 
@@ -19,7 +21,10 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import LONG_TERM_SECONDS, RECENT_SECONDS, Ended, Sample
 
 MAX_COUNTED_INTERVALS = 2.0
-"""The most decision intervals that one pass counts. The current rates say little about a longer gap."""
+"""The longest time that one update counts, in decision intervals.
+
+After a longer gap between two decisions, the current rates say little about the runs during the gap.
+"""
 
 
 def budget_burns(ctx: DecisionContext) -> bool:
@@ -33,8 +38,13 @@ def budget_burns(ctx: DecisionContext) -> bool:
 
 
 def count_ended(ctx: DecisionContext) -> Ended:
-    """Add the runs that have ended since the last decision to the counts, and let the earlier ones decay."""
+    """Add the runs that have ended since the last decision to the counts, and let the earlier ones decay.
+
+    The counts shrink by a factor of e per hour (`LONG_TERM_SECONDS`), so at a steady rate they equal one hour's runs.
+    The result also carries a run time for `concurrency.bottleneck`, which has nothing to do with errors.
+    """
     previous = ctx.state.ended
+    # `ctx.passes` is 1, except for an unused service, for which one update covers several skipped decisions.
     seconds = min(ctx.elapsed, MAX_COUNTED_INTERVALS * ctx.passes * ctx.policy.interval_seconds)
     decay = exp(-seconds / LONG_TERM_SECONDS)
     new_runs = ctx.amount(SignalName.REQUEST_RATE_60) * seconds
@@ -47,13 +57,20 @@ def count_ended(ctx: DecisionContext) -> Ended:
 
 
 def _run_time_before_bottleneck(ctx: DecisionContext) -> Sample | None:
-    """Return the mean run time from before a shared bottleneck, during it and for `RECENT_SECONDS` after it.
+    """Return the mean run time from before a shared bottleneck, or None if there has been no recent bottleneck.
 
-    The slow runs of a bottleneck stay in the measured mean for minutes. If the bottleneck returns in that time,
-    `concurrency.bottleneck` needs the earlier mean to see that runs are slow.
+    A *shared bottleneck* is something that all pods wait for, such as a database. `concurrency.bottleneck` recognizes
+    one by runs that are slower than their ten-minute mean. But the slow runs raise that mean, so a bottleneck that
+    returns soon would go unnoticed. The earlier mean is therefore kept until 15 minutes (`RECENT_SECONDS`) after the
+    bottleneck.
+
+    For example, runs took 10 s, and a slow database has raised the mean to 40 s. If runs take 40 s again five minutes
+    later, they look slow only next to the remembered 10 s.
     """
     backlog = ctx.state.backlog
-    if backlog is not None and backlog.workers:  # total concurrency is limited, or the limit has just ended
+    # `backlog.workers` is set while the operator limits the runs of all pods together to relieve a bottleneck, and just
+    # after that limit has ended.
+    if backlog is not None and backlog.workers:
         return Sample(ctx.now, backlog.usual_seconds) if backlog.usual_seconds else None
     remembered = ctx.state.ended.usual_seconds
     if remembered is not None and 0 <= ctx.now - remembered.at < RECENT_SECONDS:

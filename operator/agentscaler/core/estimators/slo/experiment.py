@@ -1,13 +1,14 @@
 """Do more pods help against a missed latency or error objective?
 
-Pods cure a full connection pool, but not a bug, and the metrics of both look alike. The operator therefore changes the
-number of pods by one *step*, and compares the miss before and after it:
+A *miss* is a period in which the latency or the error rate is above its target. Pods cure a miss that comes from a full
+connection pool, but not one that comes from a bug, and the metrics of both look alike. The operator therefore runs an
+*experiment*. It changes the number of pods by one *step*, and compares the miss before and after the step:
 
     a miss lasts          -> add a step of pods;    undo it unless the miss shrinks
     pods have been kept   -> remove a smaller step; undo it if a miss grows
 
-The second rule finds pods that were credited with a provider's recovery. Each direction has a pause that grows, so a
-settled service is rarely disturbed.
+The second rule removes pods that only seemed to help, because the model provider happened to recover while they were
+tested. After a test, a *pause* of one to six hours passes before the same test is repeated.
 
 Invariant: an objective holds pods only while they are being tested, or after its miss was seen to shrink with them.
 
@@ -16,10 +17,22 @@ For example, 4 pods serve 2 runs per second, and the p95 has been 40 s instead o
 for 12 minutes, the pods stay, and the operator next tests whether fewer suffice.
 
 The result is kept as `pods_per_rate`, the pods divided by the runs per second. It is 3 in the example, so 3 runs per
-second would get 9 pods. The runs in flight would be a bad measure, because they include the waiting that pods remove.
+second would get 9 pods. Pods per run in flight would be a bad measure: added pods shorten the waits, which lowers the
+runs in flight, which would remove the pods again.
 
-A backlog is left to `concurrency.bottleneck`, which judges pods by their throughput and can withhold them. This
-experiment can only add pods to those that the load needs, so with it alone, a slow database would attract many.
+If runs pile up because they have become slow (a *backlog*), `concurrency.bottleneck` tests the pods instead. That test
+can refuse pods that the load asks for. This experiment can only add pods to those, so it could not stop a slow database
+from causing ever more pods.
+
+Terms:
+
+- The experiment *holds* pods while `pods_per_rate` is above 0. The service then gets at least that many.
+- The *open* step (`Experiment.attempt`) is the one that has not been judged yet. It is *applied* once its pods have
+  become ready or have left.
+- A step is *futile* if it added pods and the miss did not shrink.
+- A *disturbance* is a step, a burst, or a problem such as a provider outage. Measurements restart after each one.
+- The *usual load* is the runs per second per pod at which the objectives were met before the miss.
+- The *metrics window* is the time that latency and error metrics cover, 2 minutes by default.
 """
 
 from __future__ import annotations
@@ -53,10 +66,16 @@ PROBATION_WINDOWS = 6.0
 """How long an improvement has to last before added pods are kept, in metrics windows. A miss can come in waves."""
 
 REMOVAL_TIMEOUT_SECONDS = 2 * RECENT_SECONDS
-"""How long a step with fewer pods waits for them to leave. It outlasts the usual scale-in stabilization windows."""
+"""How long a step with fewer pods waits for the pods to leave: 30 minutes.
+
+That is longer than the usual stabilization window, which delays every scale-in.
+"""
 
 MIN_CONCURRENCY = 0.25
-"""The lowest mean number of runs per pod that is worth pods. Emptier pods are mostly idle, so more change nothing."""
+"""The experiment adds no pods that would lower the mean runs per pod below this number.
+
+Such pods are already idle most of the time, so further pods would change nothing.
+"""
 
 
 # The results of the experiment, for sizing, constraints and explanations.
@@ -71,9 +90,11 @@ def replicas(ctx: DecisionContext) -> int:
 
 
 def held_replicas(ctx: DecisionContext) -> int:
-    """Return the replicas to keep while runs fail, until the miss is old enough to be tested, or 0.
+    """Return the replicas to keep during a miss of the error objective, or 0.
 
-    While most runs fail, they do not show the load that returns with a recovery, so the pods then stay for an hour.
+    Runs that fail early lower the load, which would cause a scale-in just when the service is in trouble. The pods from
+    the start of the miss therefore stay until the miss is old enough to be tested, 3 minutes by default. If most runs
+    fail, the load says nothing about what a recovery will need, and the pods stay for an hour.
     """
     miss = misses.find(ctx, Objective.ERROR_RATE)
     if miss is None:
@@ -100,7 +121,7 @@ def replicas_before_futile_test(ctx: DecisionContext) -> int:
     return round(ctx.state.experiment.pods_per_rate_before_futile_step * run_rate(ctx))
 
 
-# One pass of the experiment.
+# What the experiment does in each decision.
 
 
 def learn_experiment(ctx: DecisionContext) -> ControllerState:
@@ -125,18 +146,23 @@ def _is_load_known(ctx: DecisionContext) -> bool:
     """Return whether runs complete, and enough of the load is known to test pods against it."""
     if ctx.work is None:
         return False
-    # Scrapes that time out hide a part of the load, but they are a sign of the very waiting that pods may cure.
+    # `certain` means that all pods have reported their load. An overloaded pod may not, because Prometheus' scrape
+    # times out. More pods may cure exactly that, so the experiment continues with the load of the other pods.
     is_known_enough = ctx.work.certain or bool(scrapes.timed_out_pods(ctx))
     return is_known_enough and bool(run_rate(ctx))
 
 
 def _with_experiment(ctx: DecisionContext, experiment: Experiment) -> DecisionContext:
-    """Return the context with this experiment, and without the latency limit that it has taken over."""
+    """Return the context with this experiment, and without the `latency_limit` that an older operator stored."""
     return replace(ctx, state=replace(ctx.state, experiment=experiment, latency_limit=None))
 
 
 def _take_over_latency_limit(ctx: DecisionContext, experiment: Experiment) -> Experiment:
-    """Convert the runs per pod that an older operator stored for the latency objective, so that its pods stay."""
+    """Convert the state of an older operator version, so that an upgrade does not remove pods.
+
+    Older versions met the latency objective with a limit on the mean runs per pod, stored as `latency_limit`. For
+    example, a limit of 4 with 20 runs in flight meant 5 pods. At 2 runs per second, that is a `pods_per_rate` of 2.5.
+    """
     limit = ctx.state.latency_limit
     if limit is not None and limit.concurrency > 0:
         pods = _mean_running_runs(ctx) / limit.concurrency
@@ -145,7 +171,11 @@ def _take_over_latency_limit(ctx: DecisionContext, experiment: Experiment) -> Ex
 
 
 def _reset_for_new_subject(ctx: DecisionContext, experiment: Experiment) -> Experiment:
-    """Forget the tests after a release or a change of the targets. The pods stay until they are tested again."""
+    """Forget the results and pauses of earlier tests if their *subject* has changed.
+
+    The subject is the version of the agent together with the targets of the objectives. The pods that the experiment
+    holds stay until they are tested again, unless the user has removed their objective.
+    """
     target_of = targets(ctx)
     formatted_targets = (f"{target_of.get(objective, 0):g}" for objective in TESTED_OBJECTIVES)
     subject = " ".join([ctx.target.version, *formatted_targets])
@@ -161,13 +191,19 @@ def _reset_for_new_subject(ctx: DecisionContext, experiment: Experiment) -> Expe
 
 
 def _exclude_disturbances(ctx: DecisionContext, experiment: Experiment) -> Experiment:
-    """Restart the measurement during a problem that has its own remedy, so that its end is not credited to a step."""
+    """Keep problems that other rules handle out of the measurement, so that their end is not credited to a step.
+
+    - Pods cannot help while the provider fails, while all pods wait for a shared bottleneck, or while the load balancer
+      sends no traffic to some pods. The open step is then undone, and the measurement restarts.
+    - A burst or a backlog causes a miss that the ordinary scale-out may end. No step starts until its runs have ended.
+    """
     attempt = experiment.attempt
     pods_cannot_help = provider.is_failing(ctx) or bottleneck.is_shared(ctx) or ctx.state.routing.uneven
     if pods_cannot_help:
         pods_per_rate_without_step = attempt.previous_pods_per_rate if attempt else experiment.pods_per_rate
         return _restart_measurement(ctx, experiment, pods_per_rate_without_step)
     work = ctx.state.work[-1]
+    # `surge` is a queue that is too long for the queue-wait objective, and `jumped` is a sudden rise in arrivals.
     is_burst = work.surge or work.jumped or ctx.state.backlog is not None
     if is_burst and attempt is None:
         return replace(experiment, settled_at=_end_of_current_runs(ctx))
@@ -186,7 +222,10 @@ def _updated_means(ctx: DecisionContext, experiment: Experiment) -> tuple[Measur
 
 
 def _advance(ctx: DecisionContext, experiment: Experiment) -> Experiment:
-    """Do what the phase of the experiment calls for."""
+    """Do what the phase of the experiment calls for: start a step, wait for its pods, or judge it.
+
+    A return to the usual load comes first, because it makes any open step pointless.
+    """
     before_miss = experiment.before_miss
     if before_miss is not None and usual.has_returned(ctx, before_miss):
         return _return_to_usual_load(ctx, experiment, before_miss)
@@ -221,7 +260,8 @@ def _are_more_pods_due(ctx: DecisionContext, experiment: Experiment, sustained: 
     is_nearly_cured = not experiment.futile_pods_per_rate and all(
         evidence.is_near_target(ctx, experiment, miss) for miss in sustained
     )
-    # Pods that did not help may still be there, because of long runs or a scaling policy. A step would add to them.
+    # The pods of a futile step may still be there, because long runs or a scaling policy delay their removal. A new
+    # step would start from that higher count, and each repetition would add more useless pods.
     futile_pods_have_left = SMALL_STEP_FACTOR * sustained[0].pods_per_rate < (experiment.futile_pods_per_rate or inf)
     return (pauses.is_over(ctx, experiment.pause_before_more) or is_nearly_cured) and futile_pods_have_left
 
@@ -233,6 +273,7 @@ def _try_more_pods(
     leading_miss = sustained[0]
     wanted_pods = _pods_after_step(ctx, experiment, leading_miss)
     adds_a_pod = min(round(wanted_pods), ctx.policy.replicas.max) > ctx.current.replicas
+    # The operator never scales in pods that keep state in memory, so pods added for a test would stay forever.
     can_be_undone = not ctx.policy.state_in_memory
     # Scrapes that time out for an unknown reason have their own test in `scrapes`, which adds only a few pods.
     if not adds_a_pod or not can_be_undone or scrapes.may_be_unrelated(ctx):
@@ -253,15 +294,22 @@ def _try_more_pods(
 
 
 def _pods_after_step(ctx: DecisionContext, experiment: Experiment, miss: Measurement) -> float:
-    """Return the pods to try against a miss: a step more than it was measured with, and at least one more."""
+    """Return the pods to try against a miss: a step more than the service had during the miss, and at least one more.
+
+    For example, a miss was measured with 4 pods, so a full step gives 6. If another rule has added a fifth pod since
+    then, that pod counts toward the step, and the result is still 6.
+    """
     factor = SMALL_STEP_FACTOR if evidence.is_near_target(ctx, experiment, miss) else FULL_STEP_FACTOR
-    # Pods that were added since the miss was measured count toward the step.
+    # Scale the pods of the miss to the current rate of runs.
     pods_during_miss = min(miss.pods_per_rate * run_rate(ctx), ctx.current.replicas)
     return min(max(factor * pods_during_miss, pods_during_miss + 1.0), _most_useful_pods(ctx))
 
 
 def _remember_usual_load(ctx: DecisionContext, experiment: Experiment) -> Experiment:
-    """Set the usual load aside before the first added pods lower it, so that the service can return to it."""
+    """Save the usual load as `before_miss` when pods are first added, so that the service can return to it.
+
+    `experiment.usual` itself keeps following the service. With the added pods, it would fall to a lower load per pod.
+    """
     usual_load = experiment.usual
     if experiment.before_miss is None and usual_load is not None and usual.is_established(ctx, usual_load):
         return replace(experiment, before_miss=usual_load, usual=None)
@@ -281,13 +329,17 @@ def _try_fewer_pods(ctx: DecisionContext, experiment: Experiment) -> Experiment 
 
 
 def _return_to_usual_load(ctx: DecisionContext, experiment: Experiment, before_miss: UsualLoad) -> Experiment:
-    """After an incident, go back in one step to the load per pod from before it."""
+    """Start a step back to the load per pod from before the miss, now that run times and errors are as usual again.
+
+    For example, 4 pods served 2 runs per second before a provider slowed down, and the experiment went up to 14 pods.
+    This step returns to 4. If the miss then comes back, undoing the step gives 6 pods, and not 14.
+    """
     experiment = replace(experiment, before_miss=None, usual=before_miss)
     usual_pods_per_rate = 1.0 / before_miss.rate_per_pod
     if experiment.pods_per_rate <= usual_pods_per_rate:
         return experiment
-    # If the miss returns, the service gets one step of pods, and not all those of the incident. It had met its
-    # objectives with this load, so it is probably only just short of pods.
+    # The service has met its objectives with the usual load before. If the miss returns, it is therefore probably only
+    # just short of pods, and one step more is enough.
     pods_per_rate_if_undone = min(experiment.pods_per_rate, FULL_STEP_FACTOR * usual_pods_per_rate)
     attempt = Attempt(
         at=ctx.now, adds=False, previous_pods_per_rate=pods_per_rate_if_undone, before=experiment.measured
@@ -307,7 +359,8 @@ def _await_pods(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) 
         return _undo_step(ctx, experiment, attempt) if has_ended_without_pods else experiment
     if ctx.now - attempt.at < REMOVAL_TIMEOUT_SECONDS:
         return experiment
-    # The pods have not left, so another rule needs them, and the experiment need not hold any.
+    # The pods have not left, so another rule needs them, such as the one for the load. That rule keeps more pods than
+    # the experiment asks for, so the experiment need not hold any.
     return _release_pods(ctx, experiment)
 
 
@@ -316,13 +369,21 @@ def _has_pods_of_step(ctx: DecisionContext, attempt: Attempt) -> bool:
     wanted_pods = min(replicas(ctx), ctx.policy.replicas.max)
     if attempt.adds:
         return ctx.serving_pods >= wanted_pods
-    # Scale-in stabilization can keep a few more pods, so half of the step is enough.
+    # The stabilization window can keep a few pods more than the step asks for, so half of the step is enough. Steps are
+    # factors, so half of a step is its square root.
     half_step_factor = sqrt(SMALL_STEP_FACTOR)
     return ctx.serving_pods <= half_step_factor * max(wanted_pods, 1)
 
 
 def _judge_added_pods(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
-    """Add another step while the miss shrinks. Otherwise keep or undo this step, once it has had its time."""
+    """Judge a step that has added pods.
+
+    For example, the target is a p95 of 20 s, and it was 40 s before the step. With the default metrics window:
+
+    - If the p95 has been 30 s for 3 minutes, pods help but do not suffice. The next step starts at once.
+    - If it is still 40 s after 6 minutes, the step was futile and is undone.
+    - If it is 18 s, the pods stay, but the step is judged only after 12 minutes, because the miss may come back.
+    """
     remaining_misses = tuple(
         miss for miss in evidence.sustained_misses(ctx) if measurement_for(attempt.before, miss.objective) is not None
     )
@@ -342,6 +403,7 @@ def _judge_added_pods(ctx: DecisionContext, experiment: Experiment, attempt: Att
     if not is_settled(ctx, EFFECT_WINDOWS if is_miss_unchanged else PROBATION_WINDOWS):
         return experiment
 
+    # The step has had its time. Remember how large a miss was tested, so that only a worse one ends the pause early.
     concluded = replace(
         experiment,
         attempt=None,
@@ -359,14 +421,19 @@ def _judge_added_pods(ctx: DecisionContext, experiment: Experiment, attempt: Att
 
 
 def _judge_removed_pods(ctx: DecisionContext, experiment: Experiment, attempt: Attempt) -> Experiment:
-    """Undo the step if a miss has grown or begun. Otherwise remove the next step, once this one has had its time."""
+    """Judge a step that has removed pods.
+
+    The step is undone if a miss has grown or begun. If neither happens within `EFFECT_WINDOWS`, the next step removes
+    more pods. When none are left to remove, the experiment stops holding pods.
+    """
     has_had_its_time = is_settled(ctx, EFFECT_WINDOWS)
     target_of = targets(ctx)
     for current in experiment.measured:
         target = target_of[current.objective]
         if current.value > target:
             before = measurement_for(attempt.before, current.objective) or current
-            # A clearly worse signal undoes the step at once. A narrow miss may be chance, so it gets the whole time.
+            # A signal that is clearly worse than before undoes the step at once. A signal that is only slightly above
+            # its target may be chance, so it undoes the step only if it is still there after `EFFECT_WINDOWS`.
             is_new_miss = has_had_its_time and before.value <= target
             if evidence.is_clearly_worse(current, before) or is_new_miss:
                 return replace(
@@ -399,7 +466,10 @@ def _release_pods(ctx: DecisionContext, experiment: Experiment) -> Experiment:
 
 
 def _end_of_current_runs(ctx: DecisionContext) -> float:
-    """Return the Unix time at which a typical run that starts now ends. Only then do the signals count it."""
+    """Return the Unix time at which a typical run that starts now ends.
+
+    The latency and error signals count a run only when it ends. Until then, they show runs from before the change.
+    """
     return ctx.now + ctx.amount(SignalName.SERVICE_TIME)
 
 

@@ -1,8 +1,12 @@
 """Which latency do clients see, if runs wait before the agent's own timer starts?
 
-Without a gate, an exporter starts its timer when a thread takes the request, so its latency omits the wait for that
-thread. A scrape on the agent's port waits in the same queue, and Prometheus records how long it takes. The mean wait of
-the scrapes therefore stands in for this *hidden wait*.
+Without a gate, the latency comes from the agent's metrics library, the *exporter*. It starts its timer when a thread
+takes the request, so its latency omits the wait for that thread. This *hidden wait* can make clients miss the latency
+objective while the metric meets it.
+
+A *scrape*, the request with which Prometheus fetches a pod's metrics, waits for a thread just as a run does. Prometheus
+records how long each scrape takes. This module takes the mean wait of the scrapes as the hidden wait of the runs, and
+adds it to the latency that is compared with the objective.
 
 Invariant: the hidden wait only adds to the latency, and only if it is clearly longer than the jitter of scrapes.
 
@@ -23,7 +27,7 @@ NEGLIGIBLE_SHARE_OF_TARGET = 0.02
 """A mean scrape wait below this share of the latency target counts as the noise of scrapes, and is ignored."""
 
 TYPICAL_QUANTILE_FACTOR = 2.0
-"""A high quantile of run times is about this multiple of their mean. It stands in for one that buckets do not show."""
+"""A high quantile of run times is about this multiple of their mean. It is used if no histogram shows the quantile."""
 
 MIN_TAIL_SHARE = 1e-6
 """The smallest share of runs above a quantile. It keeps the logarithm finite for a quantile of 1."""
@@ -32,7 +36,8 @@ MIN_TAIL_SHARE = 1e-6
 def hidden_wait_seconds(ctx: DecisionContext) -> float:
     """Return the mean wait before the agent's timer starts, or 0 if it does not matter for the latency objective."""
     objective = ctx.policy.objectives.latency
-    # The cohort counters come from a gate or a client library, and those measure the wait themselves.
+    # Pods that export the cohort counters have a gate or a client library. Those measure the wait themselves, so none
+    # of it is hidden.
     if objective is None or ctx.state.capacity.has_cohort_counters:
         return 0.0
     wait_seconds = ctx.amount(SignalName.SCRAPE_WAIT)
@@ -41,9 +46,14 @@ def hidden_wait_seconds(ctx: DecisionContext) -> float:
 
 
 def latency_with_hidden_wait(ctx: DecisionContext) -> float | None:
-    """Return the latency quantile that clients see, in seconds, or None if the agent's timer shows nothing."""
+    """Return the latency quantile that clients see, in seconds, or None if the agent's timer shows nothing.
+
+    The result is the mean run time, plus the mean wait, plus the amount by which the slowest requests exceed those
+    means. The module's docstring has an example.
+    """
     objective = ctx.policy.objectives.latency
-    # A pod whose scrape has timed out makes these signals Partial, so lower bounds have to do.
+    # If the scrape of one pod has timed out, the signals cover only the other pods. `at_least` accepts such values,
+    # whereas `ctx.value` would return None just when the wait is longest.
     mean_run_seconds = ctx.observation.at_least(SignalName.SERVICE_TIME)
     if objective is None or not mean_run_seconds:
         return None
@@ -56,6 +66,7 @@ def latency_with_hidden_wait(ctx: DecisionContext) -> float | None:
     mean_wait_seconds = hidden_wait_seconds(ctx)
     wait_quantile_seconds = -log(max(1.0 - objective.quantile, MIN_TAIL_SHARE)) * mean_wait_seconds
 
-    # The slowest runs are rarely also those that waited longest, so the two add like independent errors.
+    # The slowest runs are rarely also those that waited longest, so the plain sum of both amounts would be too high.
+    # They are combined like independent errors, as the square root of the sum of their squares.
     above_mean_seconds = hypot(run_quantile_seconds - mean_run_seconds, wait_quantile_seconds)
     return mean_run_seconds + mean_wait_seconds + above_mean_seconds

@@ -1,8 +1,11 @@
 """Has the service had enough headroom, judging by the runs that waited too long?
 
-A run is *late* if it waits in a queue for longer than the target of the queue-wait objective. This module counts the
-late runs of about the last day, and compares them with the number that the operator aims for. The headroom and the
-scale-in stabilization window grow and shrink with that ratio.
+A run is *late* if it waits in a queue for longer than the target of the queue-wait objective. The operator's *aim* is
+to have somewhat fewer late runs than the objective allows. This module counts the late runs of about the last day, and
+divides them by the aim.
+
+If this ratio is above 1, the operator keeps more *headroom*, the spare capacity above the load, and waits longer before
+a scale-in. If the ratio is below 1, it keeps less headroom.
 
 Invariant: runs that are late during a provider outage do not count, because headroom would not have helped them.
 
@@ -43,6 +46,10 @@ def lateness_ratio(ctx: DecisionContext) -> float:
 
     The ratio is 1 for a new service, and without a queue-wait objective or metric. It is at least
     `1 / MAX_HEADROOM_FACTOR`. It has no upper bound, because each caller applies its own.
+
+    The counts are padded with one imaginary hour, the *prior*, in which the service had its mean rate of runs and
+    exactly met the aim. For example, 1,000 runs in the first real hour have 70 late ones. The prior adds 1,000 runs
+    with 35 late ones. The ratio is (70 + 35) / (3.5 % of 2,000) = 1.5.
     """
     objective = ctx.policy.objectives.queue_wait
     lateness = ctx.state.lateness
@@ -61,6 +68,7 @@ def count_late(ctx: DecisionContext) -> Lateness:
     objective = ctx.policy.objectives.queue_wait
     runs_per_second = ctx.value(SignalName.REQUEST_RATE_60)
     wait_seconds = ctx.value(SignalName.QUEUE_WAIT)
+    # `replicas_before_outage` is above 0 only during an outage of the model provider.
     is_provider_outage = bool(ctx.state.replicas_before_outage)
     if objective is None or runs_per_second is None or wait_seconds is None or is_provider_outage:
         return previous
@@ -69,13 +77,16 @@ def count_late(ctx: DecisionContext) -> Lateness:
     if late_share is None:
         late_share = _estimate_late_share(objective, wait_seconds)
     is_missed = late_share > 1.0 - objective.quantile
-    # The same late runs stay in the signal for a whole metrics window, so misses within one window are one episode.
+    # An *episode* is one occasion on which the objective was missed. The stabilization window grows only after several.
+    # The signal covers the last `window_seconds`, so the same late runs show in several decisions. Misses within that
+    # time therefore count as one episode.
     was_just_missed = 0 <= ctx.now - previous.late_at < ctx.policy.window_seconds
     new_episodes = 1 if is_missed and not was_just_missed else 0
 
     decay = 0.5 ** (ctx.elapsed / HALF_LIFE_SECONDS)
     new_runs = runs_per_second * ctx.elapsed
-    # If the observation stands for several passes, the time of the earlier ones has already decayed a little.
+    # This is simply `ctx.elapsed`, except for an unused service. One update then covers several skipped decisions
+    # (`ctx.passes`), and the seconds of the earlier ones are decayed as if each had been counted on time.
     new_seconds = ctx.sample_weight(decay) * ctx.elapsed / ctx.passes
     return Lateness(
         runs=previous.runs * decay + new_runs,
@@ -87,10 +98,12 @@ def count_late(ctx: DecisionContext) -> Lateness:
 
 
 def _estimate_late_share(objective: QuantileObjective, wait_seconds: float) -> float:
-    """Estimate the share of late runs from the quantile of the wait, if no histogram bucket ends at the target.
+    """Estimate the share of late runs from the quantile of the wait, `wait_seconds`.
 
-    The estimate is zero while the quantile meets its target. Above the target, it assumes a power-law tail: a p95 of
-    twice the target means that 4 times 5 % of the runs are late. That is too low if a backlog made many runs late.
+    The exact share is known only if a bucket of the wait histogram ends at the target. This estimate replaces it
+    otherwise. It is zero while the quantile meets the target. Above that, the share is assumed to grow with the square
+    of the quantile. For example, a p95 of twice the target gives 2 * 2 * 5 % = 20 % late runs. The estimate is too low
+    if a long queue has made nearly all runs late.
     """
     multiple_of_target = wait_seconds / objective.target_seconds
     if multiple_of_target > 1.0:

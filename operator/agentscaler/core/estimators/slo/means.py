@@ -1,7 +1,11 @@
 """What are the rate of runs, the run time and the load of a service, with less noise than one scrape has?
 
-A long average has little noise, but it lags behind a change. A short one is current, but noisy. The rate and the load
-therefore start from a long average, and are then clamped to the range of values that a shorter one allows.
+The rules that compare a service before and after a change of its pods need steadier numbers than one scrape gives. A
+long average has little noise, but it lags behind a change. A short one is current, but noisy. The rate and the load
+therefore start from a long average, which is then moved just far enough to be within the noise of a shorter one.
+
+In this file, the *load* is the number of runs in flight in the whole service. *Drift* is a real but small change of the
+run time, such as a model provider that gets a little slower.
 
 Invariant: the lag of a long average never puts the rate or the load further from the latest data than chance explains.
 
@@ -47,13 +51,21 @@ _SHORTER_RATES = (
 
 @last_result
 def run_rate(ctx: DecisionContext) -> float:
-    """Return the runs per second over five minutes, clamped to what the shorter rates allow; 0 if it is unknown."""
+    """Return the completed runs per second of the whole service, or 0 if that is unknown.
+
+    The five-minute rate is clamped to within one standard deviation of the two-minute rate, and then to within three of
+    the one-minute rate.
+
+    For example, the load has just risen. The five-minute rate is 2, and both shorter rates are 3. The two-minute rate
+    has a standard deviation of sqrt(3 / 120) = 0.16, so the result is 3 - 0.16 = 2.84.
+    """
     rate = ctx.observation.at_least(SignalName.REQUEST_RATE_300)
     for shorter in _SHORTER_RATES:
         recent_rate = ctx.observation.at_least(shorter.signal)
         if recent_rate is None:
             continue
-        # Runs arrive at random, so a count of n runs has a standard deviation of sqrt(n).
+        # Runs arrive at random, so a count of n runs has a standard deviation of sqrt(n). A rate is such a count
+        # divided by the window, so its standard deviation is sqrt(rate / window).
         standard_deviation = sqrt(max(recent_rate, rate or 0.0, 0.0) / shorter.window_seconds)
         noise = shorter.allowed_sigmas * standard_deviation
         rate = min(max(rate or recent_rate, recent_rate - noise), recent_rate + noise)
@@ -66,7 +78,11 @@ def run_seconds(ctx: DecisionContext) -> float:
 
 
 def is_slower_than(ctx: DecisionContext, usual_seconds: float) -> bool:
-    """Return whether the latest runs take longer than a usual mean by more than drift and chance explain."""
+    """Return whether the latest runs take longer than a usual mean by more than drift and chance explain.
+
+    For example, if 100 runs have ended in the last two minutes, their mean may be up to 1.15 + 1 / sqrt(100) = 1.25
+    times the usual one. Without a two-minute mean, the ten-minute mean is compared, and only drift is allowed for.
+    """
     recent_seconds = ctx.value(SignalName.SERVICE_TIME_120)
     if not recent_seconds:
         return run_seconds(ctx) > SLOWDOWN_FACTOR * usual_seconds
@@ -77,11 +93,16 @@ def is_slower_than(ctx: DecisionContext, usual_seconds: float) -> bool:
 
 @last_result
 def mean_load(ctx: DecisionContext) -> float:
-    """Return the mean number of runs in flight: their rate times their duration, clamped to what the scrapes allow."""
+    """Return the mean number of runs in flight in the whole service.
+
+    The steadiest estimate is the rate of runs times their duration (Little's law), but it lags by minutes. It is
+    therefore clamped to within two standard deviations of the mean of the last few scrapes.
+    """
     scrapes = ctx.state.work
     scraped_runs = max(fmean([work.running for work in scrapes] or [0.0]), 0.0)
     noise = NOISE_SIGMAS * sqrt(scraped_runs / max(len(scrapes), 1))
-    # A scrape that needs a thread of its own never finds all threads busy, so a gauge can be short of one run per pod.
+    # An agent may need one of its threads to answer a scrape. The scrape then never sees all threads busy with runs, so
+    # the agent's gauge of its runs in flight can be too low by one run per pod.
     has_gauge = not ctx.observation.signal(SignalName.IN_FLIGHT).derived
     unseen_runs = ctx.serving_pods if has_gauge else 0
     lowest = scraped_runs - noise

@@ -1,9 +1,16 @@
 """What is the value of each objective's signal, and how many runs is it based on?
 
-One metrics window often has too few runs to show a small miss. Consecutive windows are therefore merged into one mean,
-whose noise falls as its runs add up.
+An objective's *signal* is the metric that is compared with its target, such as the p95 latency or the error rate. It
+covers the last *metrics window*, 2 minutes by default. A `Measurement` pairs the value with the number of runs behind
+it, from which `significance` can tell whether chance explains a missed target.
 
-Invariant: a mean never mixes the runs from before and after a disturbance, such as a step of the experiment or a burst.
+One window often has too few runs to show a small miss. Consecutive windows are therefore merged into one mean, whose
+noise falls as its runs add up.
+
+A *disturbance* is an event that changes the load per pod or the run times: a burst, a provider outage, or a change of
+the pods with which `experiment` tests whether they help. The service is *settled* once the window no longer covers it.
+
+Invariant: a mean never mixes the runs from before and after a disturbance.
 
 For example, at 1 run per second, a window of 120 s measures 120 runs. Each further decision, 15 s later, adds 15 runs.
 If the mean error rate of the 120 runs was 2 %, and the next window shows 11 %, the mean of the 135 runs is 3 %.
@@ -66,7 +73,11 @@ def is_settled(ctx: DecisionContext, windows: float = 1.0) -> bool:
 
 
 def add_to_mean(ctx: DecisionContext, mean: Measurement | None, window: Measurement) -> Measurement:
-    """Return the mean with the runs since the last decision. After a disturbance, it restarts from the last window."""
+    """Return the mean with the runs since the last decision. After a disturbance, it restarts from the last window.
+
+    The new runs are assumed to have the value of the last window. The weight of the earlier runs decays over about an
+    hour (`LONG_TERM_SECONDS`), so that an old mean still follows the service.
+    """
     if mean is None or mean.runs <= 0 or not is_settled(ctx):
         return window
     # Consecutive windows overlap, so only the part since the last decision is new.
@@ -94,13 +105,18 @@ def _current_latency(ctx: DecisionContext) -> float | None:
     """Return the latency quantile that clients see, in seconds, or None if it is unknown."""
     seconds = ctx.value(SignalName.LATENCY)
     if _shares_bucket_with_target(ctx):
-        seconds = targets(ctx).get(Objective.LATENCY)  # no miss can be shown, so the objective counts as just met
+        # The histogram cannot show whether the target is missed, so the objective counts as just met.
+        seconds = targets(ctx).get(Objective.LATENCY)
+    # Without a gate, runs can wait for a thread before the agent starts to time them. Add that wait.
     if hidden_wait_seconds(ctx):
         return latency_with_hidden_wait(ctx) or seconds
     return seconds
 
 
 def _shares_bucket_with_target(ctx: DecisionContext) -> bool:
-    """Return whether the latency and its target fall into the same wide histogram bucket."""
+    """Return whether the latency and its target fall into the same wide histogram bucket.
+
+    For example, with buckets that end at 10 s and 60 s, a p95 between them may be on either side of a target of 20 s.
+    """
     is_invalid = ctx.observation.signal(SignalName.LATENCY).health is Health.INVALID
     return is_invalid and any(reason in _BUCKET_PROBLEMS for reason, _ in ctx.observation.problems)

@@ -1,7 +1,12 @@
 """Which objectives does the service miss, and since when?
 
-A *miss* begins as soon as an objective's signal is above its target. It becomes *clear* once chance no longer explains
-it. It ends when the mean of its runs meets the target, or when the signal has not been above the target for a while.
+Each objective has a *signal*, such as the measured error rate, and a *target*, the highest value that the user allows.
+A *miss* begins as soon as the signal is above the target. The miss becomes *clear* once chance no longer explains it.
+It ends when the mean of the signal during the miss meets the target, or when the signal has not been above the target
+for a while. The status of the service reports clear misses, and `slo.experiment` tests whether more pods end them.
+
+A signal covers the last *metrics window*, 2 minutes by default. One window often has too few runs to rule out chance,
+so a miss keeps a *mean* over all its windows. If the miss becomes much better or worse, that mean restarts.
 
 Invariant: only a clear miss is reported, so that noise does not change the status.
 
@@ -22,15 +27,23 @@ from agentscaler.core.model.state import LONG_TERM_SECONDS
 from agentscaler.core.model.values import replace
 
 RECOVERY_WINDOWS = 2.0
-"""A miss ends when its signal has not been above the target for this many metrics windows. One may be good by luck."""
+"""A miss ends when its signal has not been above the target for this many metrics windows.
+
+A single window may be good by luck.
+"""
 
 RECOVERY_RUNS = 20.0
-"""A miss of the error objective also needs the time of this many runs to end. At a low rate, a few windows without a
-failure say nothing."""
+"""A miss of the error objective expires only after the time in which this many runs complete, or after an hour.
+
+If a service has few runs, several windows without a failure do not show that the problem has ended.
+"""
 
 WORSENING_WINDOWS = 3.0
-"""A miss that grows restarts its mean at most once in this many metrics windows. Each restart delays the experiment,
-so a miss that keeps growing would otherwise never be tested."""
+"""A miss that grows restarts its mean at most once in this many metrics windows.
+
+`slo.experiment` tests a miss only after its mean has not restarted for a while. Without this limit, a miss that keeps
+growing would never be tested.
+"""
 
 
 def find(ctx: DecisionContext, objective: Objective) -> Miss | None:
@@ -50,12 +63,13 @@ def watch_misses(ctx: DecisionContext) -> tuple[Miss, ...]:
 
 
 def _update_miss(ctx: DecisionContext, objective: Objective, target: float) -> Miss | None:
-    """Return the miss of one objective after this pass, or None if it has none."""
+    """Return the miss of one objective, updated with the latest signal, or None if the objective has no miss now."""
     miss = find(ctx, objective)
     window = measure_window(ctx, objective)
     is_above_target = window is not None and window.value > target
     if not is_above_target and (miss is None or _has_expired(ctx, miss)):
         return None
+    # The signal is unknown, so the miss stays as it is until it expires.
     if window is None:
         return miss
     if miss is None:
@@ -85,21 +99,28 @@ def _recovery_seconds(ctx: DecisionContext, objective: Objective) -> float:
 def _judge_memory_miss(ctx: DecisionContext, miss: Miss) -> Miss:
     """Mark a miss of the memory objective as clear after an OOM kill, or if it recurs half a metrics window later.
 
-    The signal is the peak of one pod, and no mean over runs, so the test of significance does not apply.
+    The other objectives rule out chance by the number of runs behind their signal. That does not work for memory, whose
+    signal is the memory of the largest pod.
     """
     has_recurred = miss.seen_at - miss.since >= ctx.policy.window_seconds / 2
     return replace(miss, is_clear=was_killed(ctx) or has_recurred)
 
 
 def _judge_mean(ctx: DecisionContext, miss: Miss, window: Measurement, target: float) -> Miss | None:
-    """Add the last window to the mean of a miss. Return None if that mean shows that the miss has ended."""
+    """Add the last window to the mean of a miss. Return None if that mean shows that the miss has ended.
+
+    For example, the target is 1 % errors, and a miss has a mean of 10 % over 600 runs. The errors stop, and the window
+    falls to 0 %. That is significantly better than the mean, so the mean restarts from the window. It now meets the
+    target, but one good window may be luck. The miss ends only if the mean still meets the target a window later.
+    """
     if _has_changed_size(ctx, miss, window):
         miss = replace(miss, changed_at=ctx.now)
     # In the first window after a change, the signal still includes earlier runs. The mean starts after that window.
     is_first_window = ctx.now - miss.changed_at <= ctx.policy.window_seconds
     mean = window if is_first_window else add_to_mean(ctx, miss.measured, window)
 
-    # One good window does not end a clear miss, unless a recent step or the end of a burst explains the improvement.
+    # One good window does not end a clear miss. The exception is a window in which the experiment has changed the pods
+    # or a burst has ended (`is_settled` is then false), because that event explains the improvement.
     may_be_luck = miss.is_clear and is_first_window and is_settled(ctx)
     has_too_few_runs = window.objective is Objective.ERROR_RATE and mean.runs < MIN_RUNS
     if mean.value <= target and not may_be_luck and not has_too_few_runs:

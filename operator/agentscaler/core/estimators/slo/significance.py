@@ -1,8 +1,11 @@
 """Does one measurement differ from another by more than chance explains?
 
-An error rate or a latency quantile that comes from few runs is noisy. This module converts both to a scale on which a
-measurement of n runs has a standard deviation of 1 / sqrt(n). A difference is *significant* if it exceeds
-`NOISE_SIGMAS` standard deviations on that scale.
+The operator compares an error rate or a latency quantile with its target, or with its value before pods were added. If
+the value comes from few runs, it is noisy, and acting on the noise would add and remove pods for nothing.
+
+A difference is *significant* if it exceeds two standard deviations (`NOISE_SIGMAS`). The standard deviation of both
+kinds of values depends on the value itself. This module therefore first converts them to a *common scale*, on which a
+measurement of n runs always has a standard deviation of 1 / sqrt(n).
 
 Invariant: a measurement of fewer than `MIN_RUNS` runs never differs from anything.
 
@@ -29,7 +32,12 @@ MIN_SECONDS = 1e-6
 
 
 def exceeds(high: Measurement, low: Measurement) -> bool:
-    """Return whether the first measurement is significantly above the second."""
+    """Return whether the first measurement is significantly above the second.
+
+    For example, 5 % of 120 runs are 0.45 on the common scale, and 1 % of 120 runs are 0.20. The variances of both add
+    up, so the difference has a standard deviation of sqrt(1 / 120 + 1 / 120) = 0.13. The difference of 0.25 is less
+    than twice that, and is not significant. Against an exact target of 1 %, it would be.
+    """
     if min(high.runs, low.runs) < MIN_RUNS:
         return False
     difference = _on_common_scale(high) - _on_common_scale(low)
@@ -47,6 +55,9 @@ def _on_common_scale(measurement: Measurement) -> float:
     """Return the value on a scale on which the standard deviation of n runs is 1 / sqrt(n), whatever the value."""
     if measurement.objective is Objective.ERROR_RATE:
         failed_share = min(max(measurement.value, 0.0), 1.0)
-        return 2.0 * asin(sqrt(failed_share))  # the arcsine transformation of a proportion
-    # The noise of a duration is proportional to the duration, so that of its logarithm is constant.
+        # A share p of n runs has a standard deviation of sqrt(p * (1 - p) / n). The arcsine transformation, a standard
+        # one for proportions, removes the dependence on p.
+        return 2.0 * asin(sqrt(failed_share))
+    # The noise of a duration is proportional to the duration, so the noise of its logarithm is the same for any
+    # duration: `QUANTILE_NOISE` / sqrt(n).
     return log(max(measurement.value, MIN_SECONDS)) / QUANTILE_NOISE

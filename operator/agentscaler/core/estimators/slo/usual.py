@@ -1,7 +1,9 @@
 """How much load did a pod serve when the service last met its objectives, and is the service like that again?
 
-If a provider recovers while the experiment adds pods, the pods seem to have helped. The *usual load* lets the operator
-remove such pods in one step when the incident is over.
+When the service misses its latency or error objective, the *experiment* (`slo.experiment`) adds pods to test whether
+they help. If the cause was a slow model provider that recovers just then, the pods seem to have helped, and would stay.
+This module remembers the *usual load*: the runs per second per pod, and the run time, while the objectives were met.
+When the run time is back to usual, the operator returns to that load, and removes all added pods at once.
 
 Invariant: an incident does not change what counts as usual, as long as the service has pods that the incident added.
 
@@ -20,14 +22,21 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import RECENT_SECONDS
 
 ESTABLISHED_WINDOWS = 2
-"""A load is established after this many metrics windows plus one run time. An overload would have shown by then."""
+"""A usual load is *established* once the objectives were met for this many metrics windows plus one run time.
+
+A metrics window is the time that latency and error metrics cover, 2 minutes by default. If the load were too high,
+those metrics would have shown it by then.
+"""
 
 
 def learn_usual(ctx: DecisionContext, previous: UsualLoad | None) -> UsualLoad | None:
-    """Add this pass to the usual load, if the objectives are met.
+    """Average the current signals into the usual load, if the objectives are met.
 
-    The result is a mean over up to `RECENT_SECONDS`, so the first minutes of an incident, before its miss shows, have
-    little weight.
+    The result is a mean over up to 15 minutes (`RECENT_SECONDS`). An incident takes a few minutes to show as a missed
+    objective, and the long mean gives those minutes little weight.
+
+    For example, after 15 minutes of met objectives, a decision 15 s after the last one has a weight of 15 / 900. A run
+    time of 40 s then moves a usual run time of 10 s to only 10.5 s.
     """
     runs_per_second = run_rate(ctx)
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
@@ -58,7 +67,11 @@ def has_returned(ctx: DecisionContext, usual: UsualLoad) -> bool:
 
 
 def _meets_objectives(ctx: DecisionContext) -> bool:
-    """Return whether neither the latency nor the error rate is clearly missed, or above its target right now."""
+    """Return whether the latency and error objectives are met.
+
+    An objective is not met if its signal is above the target right now (`seen_at`), or if a recent miss was too large
+    for chance (`is_clear`) and has not ended yet.
+    """
     target_of = targets(ctx)
     for objective in (Objective.ERROR_RATE, Objective.LATENCY):
         if objective not in target_of:
