@@ -1,5 +1,9 @@
 """The messages between the operator, a standby and the gates. Pure.
 
+The *standby* is a gate without an agent. It receives the requests of a service that has been scaled to zero, and
+*holds* them (keeps them waiting) until a pod is ready. The operator polls the standby's `Report` to learn that a pod is
+needed. It then starts pods, and gives their addresses to the standby as `Backends`.
+
 Invariant: a standby learns where to send requests only from an annotation of its own pod, which the kubelet writes to a
 file, and from DNS. Its admin port takes no address, so a client that can reach it cannot redirect requests.
 """
@@ -17,23 +21,31 @@ REPORT_PATH: Final = "/wake"
 REPORT_SECONDS: Final = 50.0
 """The longest such wait."""
 DISMISS_PATH, UID_HEADER = "/dismiss", "Agentscaler-Pod-Uid"
-"""A POST with the pod's uid in that header tells a terminating standby that it blocks the pod for which it waits."""
+"""With a POST to this path, the operator tells a terminating standby to stop waiting for a pod, and to exit.
+
+The operator does so if the standby occupies the quota or the node capacity that this pod needs. The header must contain
+the uid of the standby's pod.
+"""
 CHECK_METHOD, CHECK_PATH, CHECK_HEADER = "OPTIONS", "/.agentscaler/standby", "Agentscaler-Gate"
 """The request with which a standby checks that it reaches a gate, and the header of the gate's own response."""
 IDLE_METRIC: Final = "agent_idle_seconds"
+"""The gate's metric from which the operator reads for how long a pod has not been used."""
 _MAX_REQUEST_LENGTH: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
 class Backends:
-    """The gates of the agent's pods."""
+    """The operator's list of the agent's pods. Each address is that of a pod's gate."""
 
     ready: tuple[Address, ...] = ()
     starting: tuple[Address, ...] = ()
     workers: int | None = None
-    """The most runs to send to one pod at a time, because more pods are on their way; None for no limit."""
+    """The most runs that the standby may send to one pod at a time, or None for no limit.
+
+    The operator sets it while further pods are starting, so that the first ready pod does not get all held runs.
+    """
     has_failed: bool = False
-    """Whether the first pod does not start. A `Report` leaves this out, because older standbys do not know it."""
+    """Whether the first pod fails to start. `Report.backends` omits it, because older standbys do not know it."""
 
     def encode(self) -> str:
         """Return the value of the annotation."""
@@ -59,13 +71,16 @@ class Report:
     """What a standby tells the operator."""
 
     request: str = ""
-    """The first request that found no pod; empty once a pod has started and nothing is held."""
+    """A description of the first request that found no pod. It asks the operator to start one.
+
+    It is empty again once a pod is ready and no request is held.
+    """
     runs: int = 0
     """The number of held runs."""
     is_cut_off: bool = False
-    """Whether it has failed to reach every ready pod."""
+    """Whether the standby cannot reach any of the ready pods, for example because of a NetworkPolicy."""
     backends: str = ""
-    """The annotation that it follows; empty until it has read one."""
+    """The encoded `Backends` that the standby currently uses, or an empty string until it has read them."""
 
     def encode(self) -> str:
         """Return the response body."""

@@ -1,1 +1,9 @@
-"""The standby: a gate without an agent, which holds the requests of a sleeping service and hands them over."""
+"""The standby: a small gate without an agent, which receives the requests of a service that has been scaled to zero.
+
+Such a service *sleeps*. Its Kubernetes Service would have no endpoint, so clients would get connection errors. The
+operator therefore starts a standby in a pod of its own, which the same Service selects. When a request arrives, the
+standby keeps it waiting and reports it to the operator. The operator starts a pod of the agent, which is the *wake*,
+and the standby forwards the request to that pod.
+
+Start with `proxy.py`, which handles each request. `hold.py` has the waiting requests, and `serve.py` runs the process.
+"""

@@ -1,6 +1,18 @@
-"""The standby's proxy.
+"""Handles the requests of clients while their service is scaled to zero.
 
-Invariant: a request is held again only if no connection was opened for it, so no request runs twice.
+Such a service *sleeps*, and its requests arrive at the *standby*: a gate without an agent, in a small pod of its own.
+The standby *holds* a request, which means that it keeps the connection open and does not respond. The operator learns
+of the request and starts a pod, which is the *wake*. The standby then forwards the request to the gate of that pod.
+
+Some requests are *quiet*: health checks, scrapes, idle streams of the Model Context Protocol (MCP), and requests to
+paths that the user has chosen to ignore. They arrive even if the service has no users, so they must not wake it. The
+standby answers them itself.
+
+Invariant: the standby tries a request again only if it could not open a connection for it, so no request runs twice.
+
+Example: during sleep, `GET /healthz` from a load balancer gets an empty 200, and starts no pod. `POST /chat` arrives at
+0 s and is held. A pod is ready at 8 s and gets the request, so the client sees a normal response that is 8 s late.
+Without a ready pod, the client would get 503 after `max_hold_seconds`, which is 120 s by default.
 """
 
 from __future__ import annotations
@@ -41,7 +53,15 @@ log = logging.getLogger(__name__)
 
 
 class StandbyProxy:
-    """Handles the requests of clients.
+    """Answers, holds or forwards each request.
+
+    Args:
+        hold: The waiting requests, and the addresses of the agent's pods.
+        client: The HTTP client for requests to those pods.
+        runs: The methods and paths that can be runs.
+        quiet: Recognizes the requests that must not wake the service.
+        max_hold_seconds: The longest time that a request waits for a pod.
+        caller_header: The request header that identifies a client, so that clients share the first pods fairly.
 
     Attributes:
         open_requests: The number of requests whose response has not ended.
@@ -79,36 +99,55 @@ class StandbyProxy:
         return response
 
     async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Forward a request as soon as a pod can take it, or answer it if it must not wait.
+
+        Example: a run arrives at 0 s, finds no pod, and waits. At 8 s the operator lists a ready pod, but that pod
+        refuses the connection. The standby skips the pod for 0.25 s, and the run waits again. The second attempt
+        connects, and the client gets the pod's response.
+
+        Raises:
+            HoldError: Too many requests are waiting, or no pod has accepted this one in time.
+        """
+        # Gates find each other through DNS, which can also list a standby. Such a gate sends its messages here.
         if request.method == protocol.METHOD and request.path in protocol.CALLS:
             return self._as_peer()
-        if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):  # DNS can name a standby too.
+        # Another standby checks whether this address is a pod with an agent. The 404 tells it that it is not.
+        if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):
             return web.Response(status=404)
         until, hold = time.monotonic() + self._max_hold_seconds, self._hold
         body, socket = RequestBody(request), is_websocket(request.headers)
         selected = self._runs.include(request.method, request.path, socket=socket)
+        # The JSON-RPC messages in the body show whether the request only controls other work, as a cancellation does.
         messages = await body.messages(mcp=names_sse_session(request.raw_path)) if selected else ()
         quiet = self._quiet.kind(request.method, request.path, request.headers, messages)
-        # A WebSocket can stay open long after its run, so it takes no worker here.
+        # The standby limits the runs that it sends to each pod. A WebSocket can stay open long after its run has ended,
+        # so it would use up that limit. It therefore does not count as a run here.
         is_run = selected and not socket and not json_rpc.only_control(messages)
         while True:
             has_ended = hold.has_ended(until)
+            # When its time is up, a run ignores the limit for each pod. Waiting in a pod's queue is better than a 503.
             if (pod := hold.free_pod(is_run=is_run and not has_ended)) is not None:
                 with hold.sending(pod, is_run=is_run, client=self._client_id(request, is_run=is_run)):
                     if (response := await self._forward(pod, request, body, socket=socket)) is not None:
                         return response
                 hold.skip(pod)
-                if not has_ended:
+                if not has_ended:  # the pod has seen nothing of the request, so another pod can take it
                     continue
+            # No pod can take the request now. A health check never waits, and another quiet request waits only if a
+            # wake is in progress. If the service cannot wake, the answer is 503, so that monitors see the failure.
             if quiet is Quiet.CHECK or (quiet is not None and hold.is_asleep):
                 return refusal(503, hold.failure, _RETRY_AFTER_SECONDS) if hold.failure else _without_waking(quiet)
             if has_ended:
                 raise hold.expired()
+            # Waiting also asks the operator for a pod. The wait ends when a pod is free or the time is up.
             await self._wait(request, messages, is_run=is_run, until=until)
 
     async def _wait(
         self, request: web.BaseRequest, messages: Sequence[json_rpc.Message], *, is_run: bool, until: float
     ) -> None:
-        # While the server is still reading, it sees a disconnect by itself.
+        """Hold a request until a pod can take it, its time is up, or its client disconnects."""
+        # If the whole body has arrived, aiohttp keeps reading the socket and notices a disconnect. Otherwise unread
+        # data can hide the disconnect, so `watched_in_queue` has to look for it.
         async with nullcontext() if request.content.is_eof() else watched_in_queue(request):
             client = self._client_id(request, is_run=is_run)
             await self._hold.wait(describe(request, messages), is_run=is_run, until=until, client=client)
@@ -117,7 +156,11 @@ class StandbyProxy:
         return client_id(request.headers, self._caller_header) if is_run else ""
 
     def _as_peer(self) -> web.Response:
-        """Reply as a gate without workers or sessions. It names the other pods sooner than DNS does."""
+        """Answer a gate that takes this standby for a *peer*, which is a gate with which it can share its queue.
+
+        The reply says that the standby accepts no runs and keeps no sessions. It also lists the agent's pods, so that
+        new gates find each other sooner than through DNS.
+        """
         backends = self._hold.backends
         pods = () if backends is None else (*backends.ready, *backends.starting)
         reply = protocol.Reply(self._id, leaving=True, runs=0, peers=tuple(map(str, pods)))
@@ -126,7 +169,10 @@ class StandbyProxy:
     async def _forward(
         self, pod: Address, request: web.BaseRequest, body: RequestBody, *, socket: bool
     ) -> web.StreamResponse | None:
-        """Return the response of a pod, or None if the request is untouched because there was no connection."""
+        """Send a request to a pod, and pass on the response. Return None if no connection could be opened.
+
+        After None, nothing has been sent, so the request can safely go to another pod.
+        """
         url = upstream_url(f"http://{pod}", request)
         headers = upstream_headers(request, upgrade="websocket" if socket else "")
         pass_interim_responses(request)
@@ -135,6 +181,8 @@ class StandbyProxy:
                 request.method, url, headers=headers, data=body.payload(), allow_redirects=False
             )
             async with await sent as response:
+                # The pod is gone, and a pod of another service has its IP address. The body may have been sent, so the
+                # standby cannot repeat the request.
                 if is_misdirected(response):
                     self._hold.skip(pod)
                     return refusal(503, "The request was not started because its pod no longer exists.", 1)
@@ -153,6 +201,7 @@ class StandbyProxy:
 
 
 async def _relay(request: web.BaseRequest, upstream: ClientResponse) -> web.StreamResponse:
+    """Stream a pod's response to the client."""
     response = ProxiedResponse(status=upstream.status, reason=upstream.reason, headers=end_to_end(upstream.headers))
     response.force_close()
     try:
@@ -165,6 +214,7 @@ async def _relay(request: web.BaseRequest, upstream: ClientResponse) -> web.Stre
 
 
 def _without_waking(quiet: Quiet) -> web.Response:
+    """Return the standby's own response to a quiet request. A health check succeeds, as the service can wake."""
     if quiet is Quiet.CHECK:
         return web.Response(content_type="text/plain")
     if quiet is Quiet.MCP_STREAM:  # This is how an MCP server says that it offers no stream.
@@ -173,7 +223,11 @@ def _without_waking(quiet: Quiet) -> web.Response:
 
 
 def describe(request: web.BaseRequest, messages: Sequence[json_rpc.Message]) -> str:
-    """Name a request for `explain`, without its query or any part of its path that may be a token or an ID."""
+    """Name a request, so that `agentscaler explain` can show what has woken the service.
+
+    The text omits the query, and each part of the path that may be a token or an ID. An example is `POST
+    /threads/*/runs from python-httpx`.
+    """
     path = "/".join(each if _WORD.fullmatch(each) else "*" for each in request.path.split("/"))
     text = f"{request.method} {path}"
     if messages and (method := messages[0].method):

@@ -1,4 +1,4 @@
-"""Listen addresses in the form `HOST:PORT`."""
+"""Parses and prints network addresses in the form `HOST:PORT`, as the gate's options and messages contain them."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Address:
-    """An address to listen on."""
+    """An address on which the gate listens, or at which it reaches another gate."""
 
     host: str
     """Host name or IP address. Empty means all IPv4 and IPv6 interfaces."""

@@ -1,4 +1,16 @@
-"""The connection to the agent, and the handling of runs while the agent is not listening."""
+"""Sends requests from the gate to the agent in its pod, and makes them wait while the agent is not listening.
+
+The gate starts before the agent, and keeps running when the agent's container restarts. A refused connection is
+therefore normal, and should not fail a run. After one, a background task tries to connect four times per second, and
+requests wait for its success. That task also chooses the agent's address: the pod's IP address if the agent listens
+there, and otherwise loopback.
+
+Invariant: the gate sends a request again only if it could not open a connection for it, so no request runs twice.
+
+Example: the agent crashes, and the gate finds its port closed at 0 s. A request that arrives at 2 s waits. If the agent
+listens again at 10 s, it gets that request. Otherwise `send` raises `AgentAwayError` at 60 s, and at once for every
+later request, until the agent is back.
+"""
 
 from __future__ import annotations
 
@@ -25,9 +37,10 @@ _LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 CONNECT_WAIT_SECONDS: Final = 60.0
 """How long runs wait for an agent that is not listening, for example during a container restart."""
 _LOOK_EVERY_SECONDS: Final = 0.25
+"""The time between two attempts to connect to an agent that is not listening."""
 _CONNECT_SECONDS: Final = 5.0
 _CONFIRM_SECONDS, _CONFIRMED_SECONDS = 0.5, 0.1
-"""How long `confirm` may take, and how long its result holds."""
+"""The timeout of the test connection in `Agent.confirm`, and the shortest time between two such tests."""
 
 log = logging.getLogger(__name__)
 
@@ -43,7 +56,7 @@ class Agent:
         url: Its URL.
         pod_ips: The addresses to prefer to a loopback URL. Servers treat a connection over loopback differently: some
             trust it, and some refuse it unless `Host` is local too.
-        trusted_proxies: The clients whose forwarding headers the agent believes, or empty if they are unknown.
+        trusted_proxies: The addresses that may set `X-Forwarded-*` headers, or empty if they are unknown.
     """
 
     def __init__(self, url: URL, pod_ips: Sequence[str] = (), trusted_proxies: str = "") -> None:
@@ -69,9 +82,10 @@ class Agent:
         return not self.listens and time.monotonic() < self._away_since + self._connect_wait_seconds
 
     async def confirm(self) -> None:
-        """Bring `listens` up to date. An idle gate would not notice that its agent has exited."""
+        """Update `listens` with a test connection. An idle gate would not otherwise notice that the agent exited."""
         if self._listens and time.monotonic() >= self._confirmed_at + _CONFIRMED_SECONDS:
-            with suppress(TimeoutError):  # an agent with a full backlog is busy, but not gone
+            # A timeout means that the agent's queue of unaccepted connections is full. It is busy, but still running.
+            with suppress(TimeoutError):
                 async with asyncio.timeout(_CONFIRM_SECONDS):
                     if await _first_listening([self._url]) is None:
                         self._gone("the connection was refused")
@@ -121,6 +135,7 @@ class Agent:
                 self._proxies.apply(headers)
             url = upstream_url(self._origin, request)
             try:
+                # If the gate already has the whole body, `SingleWrite` sends the request with less CPU time.
                 if body.is_whole and "Host" in headers and "Content-Length" in headers:
                     return await self._single_writes[self._origin].send(request.method, url, headers, body.take_whole)
                 return await self._session.request(
@@ -137,6 +152,7 @@ class Agent:
             await asyncio.sleep(_LOOK_EVERY_SECONDS)
 
     def _gone(self, why: str) -> None:
+        """Record that the agent has stopped accepting connections, and start waiting for its return."""
         if self.listens:
             log.warning(
                 "The agent at %s is not accepting connections (%s). Runs are queued until it does.",
@@ -148,6 +164,7 @@ class Agent:
         self._look_out()
 
     def _look_out(self) -> None:
+        """Start the background task that tries to connect to the agent, unless that task is running."""
         if self._lookout is None or self._lookout.done():
             self._lookout = asyncio.create_task(self._wait_until_it_listens())
 
@@ -167,7 +184,9 @@ class Agent:
         """Choose the agent's address, and return whether it listens."""
         if (url := await _first_listening(self._candidates)) is None:
             return False
-        if url not in self._preferred:  # it may have begun to listen everywhere between two attempts
+        # Only loopback has accepted. But the agent may have started just after the attempt on the pod's IP address, so
+        # try that address once more.
+        if url not in self._preferred:
             url = await _first_listening(self._preferred) or url
         if not self._listens:
             log.info("The agent accepts connections at %s.", url)
@@ -176,11 +195,13 @@ class Agent:
 
 
 async def _first_listening(urls: Sequence[URL]) -> URL | None:
+    """Return the first of these URLs that accepts a TCP connection, or None."""
     for url in urls:
         try:
             async with asyncio.timeout(_CONNECT_SECONDS):
                 _, writer = await asyncio.open_connection(url.host, url.port)
-        except TimeoutError:  # a full backlog, which is no reason to use another address
+        # The agent is probably listening here but too busy to accept. That is no reason to switch to another address.
+        except TimeoutError:
             return None
         except OSError:
             continue
@@ -192,7 +213,11 @@ async def _first_listening(urls: Sequence[URL]) -> URL | None:
 def upstream_headers(
     request: web.BaseRequest, *, upgrade: str = "", peer_headers: Collection[str] = ()
 ) -> CIMultiDict[str]:
-    """Return the headers with which a request is forwarded. The hop between two gates leaves no trace in them."""
+    """Return the headers with which a request is forwarded.
+
+    If the gate of another pod has forwarded the request, `peer_headers` names the headers that it has added. They are
+    removed, and `X-Forwarded-For` gets no second entry. The agent thus sees the same headers on both paths.
+    """
     headers = end_to_end(request.headers)
     headers.popall("Expect", None)
     if upgrade:

@@ -2,6 +2,18 @@
 
 The budget adds up estimates instead of measuring the process, because Python rarely returns freed memory to the kernel.
 A measurement would stay high after a burst and reject requests for which there is room.
+
+Each connection reports its estimate, which is its *charge*. As the sum grows, the gate reacts in three steps:
+
+1. Above 75% of the budget, it closes connections that have made no progress for 2 s, until the sum is at 70%.
+2. Above 80%, it rejects new requests of clients. The rest is for the requests in progress, whose buffers can grow.
+3. Above 100%, it at once closes connections that make no progress, however briefly, until the sum is at 95%.
+
+Invariant: the budget never closes a *healthy* connection. That is one with a request in progress whose upload and
+download are not blocked. Among the other connections, the one that has waited longest is closed first.
+
+Example: the budget is 80 MiB, and idle keep-alive connections take the sum above 60 MiB. The next `check` closes the
+oldest of them until 56 MiB are in use. New requests, which would be rejected above 64 MiB, are still admitted.
 """
 
 from __future__ import annotations
@@ -20,10 +32,13 @@ ADMISSION_SHARE: Final = 0.8
 """New requests are admitted up to this share of the budget. The rest is headroom for the requests in progress."""
 
 _RECLAIM_TO_SHARE: Final = 0.7
+"""The periodic check closes idle and stalled connections until only this share of the budget is in use."""
 _RECLAIM_AFTER_SECONDS: Final = 2.0
 """How long a connection must have waited for its client before it is closed to make room for new requests."""
 _SHED_TO_SHARE: Final = 0.95
+"""If the whole budget is exceeded, connections are closed at once until only this share is in use."""
 _GROWTH_STEP_BYTES: Final = 4 * MIB
+"""The sum of new charges after which the budget calls `on_growth`."""
 _LOG_EVERY_SECONDS: Final = 60.0
 
 log = logging.getLogger(__name__)
@@ -106,6 +121,7 @@ class Budget:
         self._buffers: list[Callable[[], int]] = []
         self._buffer_bytes = 0
         self._shed_at_bytes = capacity_bytes
+        """The memory in use above which `charge` closes connections. It is the capacity, unless `_evict` raises it."""
 
     @property
     def connections(self) -> int:
@@ -155,15 +171,21 @@ class Budget:
         self._shed_at_bytes = self.capacity_bytes
         for each in list(self._charges):
             each.check()
+        # Begin halfway between the two shares, so that memory is freed before new requests have to be rejected.
         if not self.has_room(0, (ADMISSION_SHARE + _RECLAIM_TO_SHARE) / 2):
             self._evict(_RECLAIM_TO_SHARE, waited_seconds=_RECLAIM_AFTER_SECONDS)
 
     def _evict(self, share: float, *, waited_seconds: float) -> None:
+        """Close connections, the longest waiting first, until at most `share` of the budget is in use.
+
+        Spare the healthy connections, and those that have waited for less than `waited_seconds`.
+        """
         waiting = [(since, each) for each in self._charges if (since := each.waiting_since()) is not None]
         until = time.monotonic() - waited_seconds
         for since, each in sorted(waiting, key=lambda pair: pair[0]):
             if self.used_bytes <= share * self.capacity_bytes or since > until:
                 break
             each.evict()
-        # If only healthy connections remain, another search is pointless until more memory is in use.
+        # If only healthy connections remain, the budget can still be exceeded. Every further charge would then repeat
+        # this search without a result, so wait until another 256 KiB are in use.
         self._shed_at_bytes = max(self.capacity_bytes, self.used_bytes + MIB // 4)

@@ -1,7 +1,14 @@
-"""One client connection, with its size limits, timeouts and memory estimate. It extends aiohttp's server protocol.
+"""Serves one client connection of the gate, and keeps a slow or oversized request from exhausting the gate's memory.
 
-Timeouts apply only while the gate is waiting for the client. A queued run, a long run, an idle stream and an idle
-WebSocket all wait for the agent or for nobody, so they have none.
+`Connection` extends aiohttp's server protocol with size limits, timeouts and an estimate of the connection's memory. It
+reports that estimate, its *charge*, to the `Budget` that all connections share. If memory is short, the budget *evicts*
+(closes) connections that make no progress. The *head* of a request is its request line and its headers.
+
+Invariant: timeouts apply only while the gate is waiting for the client. A queued run, a long run, an idle stream and an
+idle WebSocket do not wait for the client, so they have no timeout here.
+
+Example, with the default `Limits`: a client that sends half of a head gets status 408 after 60 s. A client that stops
+reading its response is disconnected after 120 s. A client that waits an hour for the agent stays connected.
 """
 
 from __future__ import annotations
@@ -31,11 +38,13 @@ _HALF_CLOSE_SECONDS: Final = 5.0
 _LINGER_SECONDS: Final = 2.0
 """How long input is discarded after an error response. Closing at once would reset the connection and could lose it."""
 _BULK_BYTES: Final = 262_144
-"""After this much input, the kernel's receive buffer is fixed. Linux would otherwise grow it to several MiB."""
+"""After this much input, the kernel's receive buffer gets a fixed size. Otherwise it could grow to several MiB."""
 _SMALL_REQUEST_BYTES: Final = 4_096
 _FEW_HEADERS: Final = 24
+"""A request below both of these bounds uses so little memory that `_parsed` need not charge it before `begin`."""
 
-# Estimates, measured with CPython 3.11. Those for blocked directions include the kernel's buffers.
+# Estimates of memory, measured with CPython 3.11. The last two are for an upload or a download whose receiver has
+# stopped accepting data, and include the kernel's buffers.
 _CONNECTION_BYTES: Final = 10_240
 _BYTES_PER_HEAD_BYTE: Final = 3
 _BYTES_PER_HEADER: Final = 640
@@ -57,6 +66,7 @@ class Limits:
     head_bytes: int = 131_072
     """Maximum size of the request line and all headers. It also applies to trailers."""
     head_seconds: float = 60.0
+    """How long a client may take from the first byte of a head to the last."""
     upload_seconds: float = 60.0
     """How long the gate waits for the next byte of a request body, unless the response has started."""
     reader_seconds: float = 120.0
@@ -64,8 +74,9 @@ class Limits:
     request_bytes: int = 16_384
     """Estimated memory of a request in progress, including the connection on which it is forwarded."""
     admission_share: float = ADMISSION_SHARE
+    """New requests are rejected if they would take the memory in use above this share of the budget."""
     memory_wait_seconds: float = 0.0
-    """How long a request may wait for the memory that the listener's other requests hold."""
+    """How long a request may wait for the listener's other requests to free memory. With 0, it does not wait."""
 
 
 class Connection(web.RequestHandler):
@@ -95,12 +106,15 @@ class Connection(web.RequestHandler):
         self._body: StreamReader = EMPTY_PAYLOAD
         """The body of the most recently parsed request."""
         self._head_size = 0
-        """The size of the input since the last complete head or piece of a body."""
+        """The bytes received of a head that is still incomplete, or 0 if there is none. Trailers count like a head."""
         self._head_lines = self._received_bytes = 0
         self._half_closable = False
+        """Whether the latest request is a plain GET or HEAD, whose client may close its sending side and still read."""
         self._rejected = False
         self._input_at = self._head_at = self._blocked_at = time.monotonic()
+        """When input last arrived, when the incomplete head began, and when the blocked response last advanced."""
         self._close_at: float | None = None
+        """The time after which `check` aborts a connection that is half closed or has got an error response."""
         self._unsent_bytes = 0
 
     @property
@@ -122,7 +136,7 @@ class Connection(web.RequestHandler):
         return None
 
     def defer(self, request: web.BaseRequest) -> None:
-        """Account for a request that waits before `begin`."""
+        """Charge the head of a request that has to wait for memory before `begin` can admit it."""
         self._keep_head(request)
         self._charge()
 
@@ -133,26 +147,34 @@ class Connection(web.RequestHandler):
         self._charge()
 
     def waiting_since(self) -> float | None:
-        """Return since when the connection has made no progress, or None if it is healthy and must not be closed."""
+        """Return since when the connection has made no progress, or None if it is healthy and must not be closed.
+
+        The budget evicts the connection with the earliest time first.
+        """
         if self._rejected:
-            return 0.0
+            return 0.0  # it is about to close anyway
         if self.writing_paused:
-            return self._blocked_at
+            return self._blocked_at  # the client is not reading the response
         if self._head_size:
-            return self._head_at
+            return self._head_at  # the client has not finished a head
         if self._request is None:
+            # The connection is idle between two requests, unless aiohttp is still handling one.
             return None if self._request_in_progress else self._input_at
         if self._awaits_upload:
             return self._input_at
-        return time.monotonic() if self._reading_paused else None  # not the client's fault, so it is closed last
+        # If reading is paused, the upload fills buffers because the run is queued or the agent reads slowly. That is
+        # not the client's fault, so the current time makes this connection the last to be evicted.
+        return time.monotonic() if self._reading_paused else None
 
     def check(self) -> None:
         """Enforce the timeouts, and update the memory estimate."""
         if self._wire is None:
             return
         now, limits = time.monotonic(), self._limits
+        # A client that has accepted some data since the last check is slow but not stalled, so its timeout restarts.
         if self.writing_paused and (unsent := self._wire.get_write_buffer_size()) != self._unsent_bytes:
             self._unsent_bytes, self._blocked_at = unsent, now
+        # The upload timeout counts only the time during which the gate waits for the body.
         if self._request is not None and not self._awaits_upload:
             self._input_at = now
         if self._close_at is not None and now > self._close_at:
@@ -169,7 +191,8 @@ class Connection(web.RequestHandler):
 
     def evict(self) -> None:
         """Close the connection to free its memory."""
-        # A client may already have sent its first request. A reused connection is simply closed, as at a timeout.
+        # Respond with 503 if a request has begun to arrive, or if the connection is new and its first request may be on
+        # its way. An idle keep-alive connection needs no response, because clients expect that it can close.
         if self._request is not None or self._head_size or self._messages or not self._request_count:
             self._reject(Limit.MEMORY)
         self._abort()
@@ -196,6 +219,7 @@ class Connection(web.RequestHandler):
         if self._received_bytes < _BULK_BYTES <= self._received_bytes + len(data) and self._wire is not None:
             fix_receive_buffer(self._wire)
         self._received_bytes += len(data)
+        # The data of a WebSocket has no heads to limit.
         if self._upgraded or self._payload_parser is not None:
             super().data_received(data)
             return
@@ -203,6 +227,8 @@ class Connection(web.RequestHandler):
         super().data_received(data)
         if self._wire is None:  # evicted while parsing
             return
+        # aiohttp does not say what the data was, so compare the parser's state before and after. The data has either
+        # completed a head, or advanced a body, or else belongs to a head that is still incomplete.
         if self._request_count != parsed:
             self._parsed(self._head_size + len(data))
         elif self._body.total_bytes != body_bytes or self._body.is_eof() != between_requests:
@@ -211,7 +237,12 @@ class Connection(web.RequestHandler):
             self._grow_head(data)
 
     def eof_received(self) -> bool:  # type: ignore[override]  # asyncio reads the result, which aiohttp does not use
-        """Return whether to keep the connection open. For any request that can start work, this is a disconnect."""
+        """Handle the end of the client's input, and return whether to keep the connection open.
+
+        Some probes close their sending side after the request, and then read the response. TCP does not distinguish
+        that from a disconnect. The gate therefore serves a GET or HEAD request for a few more seconds. For any other
+        request it assumes a disconnect, so that the agent does not work for a client that has left.
+        """
         pending = bool(self._messages) or self._waiter is None
         if self._rejected or not (pending and self._half_closable and self._body.is_eof()) or self._responding:
             return False
@@ -238,6 +269,7 @@ class Connection(web.RequestHandler):
 
     @property
     def _responding(self) -> bool:
+        """Whether the client has got part of a response, or the connection has become a WebSocket."""
         return self._request is not None and (self._request.writer.output_size > 0 or self._payload_parser is not None)
 
     @property
@@ -249,6 +281,7 @@ class Connection(web.RequestHandler):
         return request.content._waiter is not None  # noqa: SLF001 (nothing else shows that a reader is waiting)
 
     def _parsed(self, input_bytes: int) -> None:
+        """Account for a head that has just been parsed, or reject it if it has exceeded a limit of aiohttp's parser."""
         message, self._body = self._messages[-1]
         self._head_size = 0
         if isinstance(message, RawRequestMessage):
@@ -267,6 +300,7 @@ class Connection(web.RequestHandler):
         return size
 
     def _grow_head(self, data: bytes) -> None:
+        """Count more bytes of an incomplete head, and reject the request if the head becomes too large."""
         if not self._head_size:
             self._head_at, self._head_lines = time.monotonic(), 0
         self._head_size += len(data)
@@ -276,12 +310,18 @@ class Connection(web.RequestHandler):
         self._charge()
 
     def _charge(self) -> None:
+        """Estimate the memory that this connection holds, and report it to the budget.
+
+        Example: an idle new connection counts 10,240 bytes. A GET request in progress adds 16,384 by default. Its head
+        of 500 bytes with 10 headers adds 3 * 500 + 640 * 10 = 7,900, so the charge is 34,524 bytes. If the client stops
+        reading the response, the full buffers add another 262,144.
+        """
         if self._wire is None:
             return
         size = _CONNECTION_BYTES + self._kept_bytes + (0 if self._request is None else self._limits.request_bytes)
         if self._head_size:
             size += _head_bytes(self._head_size, self._head_lines)
-        for message, body in self._messages:
+        for message, body in self._messages:  # parsed requests whose handlers have not started
             if isinstance(message, RawRequestMessage):
                 size += _head_bytes(_head_size(message.path, message.raw_headers), len(message.raw_headers))
                 size += body.total_bytes
@@ -306,6 +346,8 @@ class Connection(web.RequestHandler):
             return
         self._budget.violations.record(limit)
         self._rejected = True
+        # If the oversized head follows a request that is still in progress, the client would take the 431 for the
+        # response to that earlier request.
         pipelined = limit is Limit.HEADER_SIZE and self._request is not None and self._request.content.is_eof()
         if self._responding or self.writing_paused or pipelined:
             self._abort()
@@ -323,6 +365,7 @@ class Connection(web.RequestHandler):
             self._task_handler.cancel()
 
     def _abort(self) -> None:
+        """Close the connection at once, without a response, and release its charge."""
         wire, self._wire = self._wire, None
         self._budget.release(self)
         if wire is not None:
@@ -335,10 +378,12 @@ class Connection(web.RequestHandler):
 
 
 def _head_size(target: str, headers: Iterable[tuple[bytes, bytes]]) -> int:
+    """Return the approximate size of a head on the wire. The separator and line end add 4 bytes to each header."""
     return len(target) + sum([len(name) + len(value) + 4 for name, value in headers])
 
 
 def _head_bytes(size: int, lines: int) -> int:
+    """Return the estimated memory of a parsed head that had this size and this number of lines."""
     return _BYTES_PER_HEAD_BYTE * size + _BYTES_PER_HEADER * lines
 
 

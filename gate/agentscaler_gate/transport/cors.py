@@ -1,4 +1,11 @@
-"""CORS headers for the responses that the gate generates. Without them, a browser hides a 503 from the page."""
+"""CORS headers for the responses that the gate generates. Without them, a browser hides a 503 from the page.
+
+A browser lets a page read a response from another origin only if that response has CORS headers. The agent sets them on
+its own responses, but it never sees a request that the gate rejects.
+
+Example: the agent has answered a request from `https://app.example` with `Access-Control-Allow-Origin`. When the gate
+later rejects a request from that origin, it adds the same header, so the page can read the 503 and its `Retry-After`.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +26,7 @@ class Cors:
         self._allowed: dict[str, dict[str, str]] = {}
 
     def learn(self, origin: str, response: web.StreamResponse) -> None:
-        """Remember the agent's response if it allows the origin."""
+        """Remember the CORS headers of the agent's response, if they allow the origin. Keep only the latest origins."""
         allowed = response.headers.get(_ALLOW_ORIGIN)
         if allowed not in (origin, "*") or len(origin) > _MAX_ORIGIN_LENGTH:
             return

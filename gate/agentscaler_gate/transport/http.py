@@ -1,4 +1,12 @@
-"""Proxy helpers that forward headers and bodies unchanged, and keep a truncated response truncated."""
+"""The HTTP helpers that all proxies of the gate share: a client session, header filters, errors and streaming.
+
+aiohttp is made for applications. It adds default headers, decompresses bodies, keeps cookies and retries requests. A
+proxy must do none of that, so these helpers turn it off. *Upstream* is the server to which the gate forwards a request:
+the agent, the gate of another pod, or a model provider.
+
+Invariant: apart from hop-by-hop headers, headers and bodies pass unchanged. If upstream breaks off a response,
+`pass_on` raises an error instead of ending the response normally, so that the client cannot take a part for the whole.
+"""
 
 from __future__ import annotations
 
@@ -42,7 +50,10 @@ REFUSAL_STATUSES: Final = (429, 503)
 """The statuses with which a server says that it has no room for a request."""
 
 SERVICE_HEADER: Final = "Agentscaler-Service"
-"""Names the service that a standby's request is for. No proxy of the gate passes it on."""
+"""Names the service for which a request is meant, so that the gate of another service can refuse the request.
+
+It is set by the standby, the gate that receives requests while a service has no pods. No proxy passes it on.
+"""
 _OF_ONE_CONNECTION: Final = frozenset(
     {
         SERVICE_HEADER.lower(),
@@ -57,6 +68,7 @@ _OF_ONE_CONNECTION: Final = frozenset(
         "upgrade",
     }
 )
+"""The hop-by-hop headers. They describe a single connection, so a proxy must not forward them."""
 
 
 def session(*, kept_seconds: float | None, connect_seconds: float, local: bool = False) -> ClientSession:
@@ -130,6 +142,7 @@ def end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
         for name in names & _OF_ONE_CONNECTION:
             del created[name]
         return created
+    # The `Connection` header can name further headers that are hop-by-hop.
     named = {name.strip().lower() for value in created.getall("Connection", ()) for name in value.split(",")}
     dropped = _OF_ONE_CONNECTION | named
     # Repeated headers get one spelling, because aiohttp's client keeps only the last of `X-A` and `x-a`.
@@ -194,7 +207,7 @@ class ProxiedResponse(web.StreamResponse):
 
 
 class Written(web.StreamResponse):
-    """A placeholder for a response that has already been written."""
+    """A placeholder for a response that the handler has already sent or aborted. aiohttp requires a response object."""
 
     async def prepare(self, request: web.BaseRequest) -> None:
         """Do nothing, because the headers have been sent."""
@@ -204,7 +217,12 @@ class Written(web.StreamResponse):
 
 
 def delimiting_close(upstream_response: ClientResponse) -> asyncio.Future[None] | None:
-    """Return the connection's close future if only the close delimits the body. Only then is a reset an error."""
+    """Return a future for the close of the upstream connection, if nothing but that close marks the end of the body.
+
+    Such a response has neither `Content-Length` nor `Transfer-Encoding`. A reset of the connection is then the only
+    sign that the body is incomplete, and the future raises it. For every other response, return None: aiohttp itself
+    detects a missing part.
+    """
     has_length = "Content-Length" in upstream_response.headers or "Transfer-Encoding" in upstream_response.headers
     if has_length or upstream_response.connection is None or upstream_response.connection.protocol is None:
         return None
@@ -234,5 +252,5 @@ async def pass_on(
         if request.protocol.writing_paused:
             await writer.drain()
     if closed is not None and closed.done():
-        closed.result()
+        closed.result()  # raises if the connection was reset
     await proxied.write_eof()

@@ -1,4 +1,14 @@
-"""An HTTP listener of the gate."""
+"""One HTTP listener of the gate. The ports for clients, for the egress proxy and for administration each have one.
+
+A `Port` admits each request against the `Budget`, which is the memory that the gate's connections may use, and then
+calls its handler. During a drain it can stop accepting connections while its requests continue.
+
+If memory is short, a request normally gets status 503 at once. The listener of the egress proxy, through which the
+agent calls model providers, lets the request wait instead, because a rejected call can fail a run that has started.
+
+Example: the budget is 80 MiB, and each provider call counts 128 KiB. The agent sends 600 calls at once. When 56 MiB
+(70%) are in use, further calls wait in order of arrival, and each starts when an earlier call has freed its memory.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +28,15 @@ from agentscaler_gate.transport.sockets import configure
 _REQUEST_FOLLOWS_SECONDS: Final = 1.0
 """Time that a client that has just connected gets to send its request."""
 _WAIT_ABOVE_SHARE: Final = 0.7
-"""Requests that may wait do so above this share of the budget, which leaves room for their connections and for runs."""
+"""On a listener whose requests can wait for memory, they wait if more than this share of the budget is in use.
+
+The rest of the budget is for the connections of the waiting requests, and for new runs.
+"""
 _BURST_SHARE: Final = 0.25
-"""Waiting helps only if the listener's own requests hold at least this share. Other memory may be held for hours."""
+"""Requests wait for memory only if the listener's own requests hold at least this share of the budget.
+
+The end of those requests frees memory soon. Other memory, such as that of open streams, may be held for hours.
+"""
 _POLL_SECONDS: Final = 0.05
 
 
@@ -144,6 +160,8 @@ class Port:
                 self._in_progress -= 1
                 connection.end()
         if (origin := request.headers.get("Origin")) is not None:
+            # A response that has already been sent came from upstream, and shows which origins are allowed. Any other
+            # response is the gate's own, and needs the same CORS headers.
             (self._cors.learn if response.prepared else self._cors.apply)(origin, response)
         return response
 

@@ -1,12 +1,17 @@
-"""Detection of clients that disconnect while their run is queued.
+"""Detects a client that disconnects while its run is queued, so that the agent does not execute the run in vain.
 
-The gate does not read the body of a queued run beyond a small buffer, so it never reaches the end of the input. Two
-checks replace that:
+A server normally notices a disconnect when it reads the end of the input. But the gate reads only the start of a queued
+run's body, to save memory. With a large body, it never reaches the end of the input. Two checks replace that:
 
-- If the kernel has received the whole body, it also reports the client's close.
+- If the kernel has received the whole body, it has also received the client's close, and the gate can ask for it.
 - Otherwise the close is stuck behind the rest of the body, on the client's host. That host resets the connection when
-  it receives data. The gate therefore sends the start of the status line early, one byte at a time. Every response
-  starts with the same nine bytes, so a client that is still connected receives exactly what it would have received.
+  it receives data. The gate therefore sends a *probe*: one byte of the status line, ahead of the response.
+
+Invariant: a client that is still connected receives exactly what it would have received without probes. Every response
+starts with the same nine bytes, such as `HTTP/1.1` and a space, and the gate later omits those that it has sent.
+
+Example: a run with a body of 10 MB is queued. The gate sends `H` after 1 s and `T` after 2 s. The client disconnects at
+3 s. The second `T`, at 4 s, causes a reset, and the gate removes the run from the queue.
 """
 
 from __future__ import annotations
@@ -21,8 +26,12 @@ from aiohttp import web
 from agentscaler_gate.transport.sockets import peer_closed, unread_bytes
 
 _CHECK_SECONDS: Final = 0.25
+"""How often the gate asks the kernel whether the client has closed the connection."""
 _FIRST_PROBE_SECONDS: Final = 1.0
-"""Each further probe follows after twice the total wait. The last byte is kept for the end of the wait."""
+"""The wait before the first probe. There are only nine bytes, so the probes follow at 2, 4, 8 s and so on.
+
+The ninth byte is kept for a last probe, just before the run starts.
+"""
 _RESET_SECONDS: Final = 0.01
 """How long a reset may take to arrive. This is several round trips within a cluster."""
 
@@ -39,6 +48,8 @@ async def watched_in_queue(request: web.BaseRequest) -> AsyncIterator[None]:
 
 
 class _Watch:
+    """Checks the connection of one queued request periodically, from its creation until `stop`."""
+
     def __init__(self, request: web.BaseRequest) -> None:
         self._request = request
         self._loop = asyncio.get_running_loop()
@@ -50,6 +61,7 @@ class _Watch:
         self._timer.cancel()
 
     async def confirm(self) -> None:
+        """At the end of a wait that was not short, check once more, and cancel the handler if the client has left."""
         if self._loop.time() - self._started_at < _CHECK_SECONDS:
             return
         if self._probe(keep=0):
@@ -71,7 +83,11 @@ class _Watch:
         return transport is None or transport.is_closing()
 
     def _probe(self, *, keep: int) -> bool:
-        """Send the next byte of the status line if a close could be hidden, and return whether it was sent."""
+        """Send the next byte of the status line if a close could be hidden, and return whether it was sent.
+
+        `keep` is the number of bytes to save for later probes. No close is hidden while the gate is still reading, or
+        if the whole body has reached this host.
+        """
         request, transport = self._request, self._request.transport
         if transport is None or transport.is_closing() or transport.is_reading():
             return False
@@ -83,7 +99,7 @@ class _Watch:
 
 
 class _EarlyStatusLine:
-    """Replaces a transport until the next response starts, and omits the bytes of it that were sent early."""
+    """Wraps a connection's transport until the response starts, and removes the bytes that probes have already sent."""
 
     def __init__(self, request: web.BaseRequest, transport: asyncio.Transport) -> None:
         self._protocol = request.protocol

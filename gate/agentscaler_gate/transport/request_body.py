@@ -1,4 +1,13 @@
-"""A request body whose beginning can be examined before it is forwarded."""
+"""A request body whose beginning the gate can examine before it forwards the whole body.
+
+The gate must know whether a request is a run before it queues the request. With JSON-RPC protocols such as MCP and A2A,
+only the body shows that: a tool call and its cancellation are both POST requests to the same path. Buffering whole
+bodies would take too much memory. `messages` therefore reads only the *prefix* that it needs, and `payload` later
+returns that prefix followed by the rest of the stream.
+
+While it forwards the rest, `RequestBody` also measures how long it waits for the client. If an upload is slow, an
+`UploadListener` can give the run's worker to another run until the body is complete.
+"""
 
 from __future__ import annotations
 
@@ -18,12 +27,13 @@ from agentscaler_runtime import json_rpc
 _PREFIX_SECONDS: Final = 5.0
 """How long the gate waits for the beginning of a body. A client may wait for the response before it sends more."""
 _REFERENCES: Final = ("requestId", "requestState", "taskId")
+"""The JSON-RPC parameters with which a message refers to an earlier request or task."""
 SLOW_SECONDS: Final = 0.5
 """An upload is slow once the gate has waited this long for its client, in total."""
 
 
 class UploadListener(Protocol):
-    """Follows a slow upload."""
+    """Is notified if an upload becomes slow, and can delay the last chunk until the run has a worker again."""
 
     def slowed(self) -> None:
         """Note that the upload has become slow."""
@@ -50,7 +60,10 @@ class RequestBody:
         return self._prefix
 
     async def messages(self, *, mcp: bool) -> tuple[json_rpc.Message, ...]:
-        """Return the JSON-RPC messages in the body, which may be known to be MCP. Read no more than is needed."""
+        """Read as much of the body as is needed to return its JSON-RPC messages. Other bodies have no messages.
+
+        With `mcp`, the request is already known to use MCP, even if its headers do not show that.
+        """
         request = self._request
         if not request.body_exists or not json_rpc.is_examined(request.headers.get):
             return ()
@@ -84,6 +97,7 @@ class RequestBody:
         return whole
 
     async def _chunks(self) -> AsyncIterator[bytes]:
+        """Yield the prefix, and then the rest of the body as it arrives. The listener can delay the last chunk."""
         self._ask()
         content = self._request.content
         chunk, self._prefix = self._prefix, b""
@@ -97,6 +111,10 @@ class RequestBody:
             chunk = b""
 
     async def _read(self) -> bytes:
+        """Read the next chunk. Notify the listener when the waits for all chunks add up to `SLOW_SECONDS`.
+
+        For example, if the first two chunks took 0.2 s each, the listener is notified 0.1 s into the third wait.
+        """
         if self.listener is None or self._waited_seconds >= SLOW_SECONDS:
             return await self._request.content.readany()
         began = time.monotonic()
@@ -109,6 +127,7 @@ class RequestBody:
                 timer.cancel()
 
     def _ask(self) -> None:
+        """Send `100 Continue` once, if the client waits for that before it sends the body."""
         if not self._asked:
             self._asked = True
             ask_for_body(self._request)
@@ -132,6 +151,7 @@ def _without_payload(message: json_rpc.Message) -> json_rpc.Message:
     if not isinstance(params := message.params, dict):
         return replace(message, params=None if params is None else {})
     kept = {name: value for name in _REFERENCES if isinstance(value := params.get(name), str | int)}
-    if isinstance(inner := params.get("message"), dict) and (inner.get("taskId") or inner.get("contextId")):  # A2A
+    # For an A2A message, keep only the fact that it continues an earlier task or conversation.
+    if isinstance(inner := params.get("message"), dict) and (inner.get("taskId") or inner.get("contextId")):
         kept["message"] = True
     return replace(message, params=kept)

@@ -1,7 +1,9 @@
-"""Sends a request whose body has arrived completely, in one write on a connection of a session.
+"""The gate's fast path for sending a request to the agent, if the whole body has already arrived.
 
-`ClientSession.request` prepares for redirects, cookies, authentication and a streamed body, and starts a task to write
-that body. A typical run needs none of this, and it would take a fifth of the gate's CPU time.
+`ClientSession.request` of aiohttp prepares for redirects, cookies, authentication and a streamed body, and starts a
+task to write that body. A typical run needs none of this, and it would take a fifth of the gate's CPU time. This module
+takes a connection from the same session, and sends the headers and the body with one write. The result is an ordinary
+aiohttp response, so the remaining code is the same for both paths.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ class SingleWrite:
         self._session = session
         self._loop = asyncio.get_running_loop()
         self._destination = ClientRequest("POST", origin, loop=self._loop)
-        """The connector reads only the address from it."""
+        """A request that is never sent. aiohttp's connector takes the address to connect to from a request object."""
 
     async def send(
         self, method: str, url: URL, headers: CIMultiDict[str], take_body: Callable[[], bytes]

@@ -1,6 +1,13 @@
 """Lists the pod's TCP sockets through Linux's sock_diag(7), which needs no privileges.
 
 Unlike `/proc/net/tcp`, it shows when a socket last sent and received data.
+
+All containers of a pod share one network namespace, so the list includes the agent's sockets. The gate uses those times
+to find calls of the agent that have long been silent (`inbound/nested.py`), and long requests that reach the agent
+without passing the gate (`inbound/bypass.py`).
+
+The module sends one netlink request for each IP version, and unpacks the kernel's C structures. The docstring of each
+format below names the structure and the fields that are read. An `x` in a format skips bytes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Socket options and queries. Kernel buffers count against the container's memory limit, so they are kept small."""
+"""Sets the options of the gate's TCP sockets, and asks the kernel about their state.
+
+The kernel's socket buffers count against the memory limit of the gate's container, and Linux lets each grow to several
+MiB. A few dozen slow clients could then get the gate OOMKilled. Most functions here therefore keep buffers small.
+"""
 
 from __future__ import annotations
 
@@ -14,13 +18,25 @@ from contextlib import suppress
 from typing import Final
 
 _UNSENT_BYTES: Final = 32_768
-"""Without this limit, Linux buffers up to 4 MiB for a peer that does not read. It does not limit data in transit."""
+"""The most data that may wait in the kernel to be sent. Linux would buffer up to 4 MiB for a peer that does not read.
+
+Data in transit does not count, so the limit does not slow down a transfer.
+"""
 _LOCAL_RECEIVE_BYTES: Final = 49_152
-"""Linux doubles this value. A fixed size would slow down a connection with a long round trip."""
+"""The receive buffer of a connection within the host. Linux doubles this value.
+
+Other connections start without a fixed size, because a small buffer would slow them down if their round trip is long.
+"""
 _BULK_RECEIVE_BYTES: Final = 212_992
-"""The most that Linux allows by default. It is enough for about 6 MB/s at a round trip of 50 ms."""
+"""The fixed receive buffer of a connection that carries much data. It is the most that Linux allows by default.
+
+It is enough for about 6 MB/s at a round trip of 50 ms.
+"""
 _KEEPALIVE_SECONDS: Final = 60
-"""NAT gateways drop connections that are silent for a few minutes, which a call to a model can be."""
+"""The silence after which TCP sends a keep-alive packet.
+
+A call to a model can be silent for minutes, and NAT gateways would drop such a connection.
+"""
 
 
 def configure(sock: socket.socket | TransportSocket, *, local: bool = False) -> None:
@@ -40,7 +56,9 @@ def configure(sock: socket.socket | TransportSocket, *, local: bool = False) -> 
     ]
     if local:
         options.append((socket.SOL_SOCKET, "SO_RCVBUF", _LOCAL_RECEIVE_BYTES))
-        # Skip TIME_WAIT once the peer has all data and the close. It would use up the ports at 470 requests per second.
+        # The gate opens a new connection to the agent for each request. A closed one normally blocks its local port for
+        # 60 s in the state TIME_WAIT, so 470 requests per second would use up Linux's 28,000 ports. This option skips
+        # that state once the peer has received all data and the close.
         options.append((socket.IPPROTO_TCP, "TCP_LINGER2", -1))
     for level, name, value in options:
         with suppress(AttributeError, OSError):
@@ -54,10 +72,10 @@ def fix_receive_buffer(transport: asyncio.BaseTransport) -> None:
 
 
 def cap_receive_buffer(transport: asyncio.BaseTransport) -> None:
-    """Fix the receive buffer if the kernel has grown it beyond the size for bulk transfers."""
+    """Give the receive buffer a fixed size if the kernel has already grown it beyond `_BULK_RECEIVE_BYTES`."""
     with suppress(OSError):
         size = transport.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF)
-        if size > 2 * _BULK_RECEIVE_BYTES:
+        if size > 2 * _BULK_RECEIVE_BYTES:  # Linux reports twice the size that a program sets
             fix_receive_buffer(transport)
 
 

@@ -1,4 +1,13 @@
-"""Decides whose forwarding headers count. The agent cannot, because all its connections come from the gate."""
+"""Decides whether a request's `X-Forwarded-*` headers come from a trusted proxy, and corrects them if they do not.
+
+A proxy such as an Ingress uses these headers to report the original client, protocol and host. Any other client could
+forge them, so a server normally accepts them only from known addresses. Behind the gate, the agent cannot make that
+check, because all its connections come from the gate. The gate therefore makes it.
+
+Example: the list is `10.0.0.0/8`, and a request has `X-Forwarded-For: 203.0.113.7`. If it comes from 10.1.2.3, the
+agent gets that header unchanged. If it comes from 192.168.0.5, the header ends with 192.168.0.5, the protocol is reset
+to `http`, and headers such as `X-Forwarded-Host` are removed.
+"""
 
 from __future__ import annotations
 
@@ -27,7 +36,9 @@ class TrustedProxies:
             headers["X-Forwarded-Proto"] = "http"
             for name in _OTHER_CLAIMS:
                 headers.popall(name, None)
-        elif claimed:  # for an agent that counts hops, the gate is none
+        # The client is a trusted proxy, so remove the entry that the gate has appended. An agent that counts the
+        # entries from the end then finds the same client as it would without the gate.
+        elif claimed:
             headers["X-Forwarded-For"] = claimed
 
     def _includes(self, client: str) -> bool:

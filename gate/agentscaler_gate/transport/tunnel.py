@@ -1,4 +1,9 @@
-"""WebSocket forwarding. Bytes are copied unchanged in both directions."""
+"""Forwards a WebSocket through the gate, after the server has accepted the handshake.
+
+The tunnel copies bytes unchanged in both directions, and does not assemble messages. Compression and subprotocols
+therefore work as the client and the agent have agreed, and a large message needs no large buffer. Two callbacks see the
+bytes, so that the gate can tell whether the connection is active or idle.
+"""
 
 from __future__ import annotations
 
@@ -70,6 +75,7 @@ async def tunnel(
 
 
 async def _pump(stream: StreamReader, to: Any, observe: Callable[[bytes], None]) -> None:
+    """Copy one direction to the aiohttp protocol `to`. Wait after each write, so a slow receiver slows the sender."""
     writer = StreamWriter(to, asyncio.get_running_loop())
     while (data := await stream.readany()) and to.transport is not None:
         to.transport.write(data)

@@ -1,4 +1,12 @@
-"""The gate's side of a connection to the agent or a provider. It extends aiohttp's client protocol."""
+"""The gate's side of a connection to an *upstream* server: the agent, the gate of another pod, or a model provider.
+
+The classes extend aiohttp's client protocol in three ways that a proxy needs:
+
+- They keep an *early response*. For example, a server answers a large upload with 413 and closes the connection.
+  aiohttp would report only the failed write, so the client would get 502 instead of the 413.
+- They report *interim responses*, such as 103 Early Hints, so that the gate can pass them on.
+- They buffer as little as possible, because all buffers count against the gate's memory limit.
+"""
 
 from __future__ import annotations
 
@@ -17,6 +25,7 @@ from aiohttp.http import RawResponseMessage
 from agentscaler_gate.transport.sockets import cap_receive_buffer
 
 _SALVAGED_BYTES: Final = 65_536
+"""The most bytes of an early response that are read from a connection that has failed."""
 
 on_interim: Final[ContextVar[Callable[[RawResponseMessage], None] | None]] = ContextVar("on_interim", default=None)
 """Receives the interim responses, such as 103, to the requests that the current task sends. aiohttp drops them."""
@@ -65,6 +74,7 @@ class UpstreamProtocol(ResponseHandler):
 
     @property
     def _is_plain(self) -> bool:
+        """Whether the connection is open and does not use TLS, so that the socket carries the HTTP bytes themselves."""
         return self.transport is not None and self.transport.get_extra_info("sslcontext") is None
 
     def _salvage(self) -> None:
@@ -80,9 +90,10 @@ class UpstreamProtocol(ResponseHandler):
 
 
 class SingleUseProtocol(UpstreamProtocol):
-    """Closes after one response, without announcing it.
+    """A connection that the gate closes after one response, although the request has no `Connection: close`.
 
-    After `Connection: close`, a server may end a stream by closing, and a truncated one would look complete.
+    With that header, a server may mark the end of a stream only by closing the connection. The gate could then not
+    distinguish a complete stream from one that a crash has cut off.
     """
 
     @property
@@ -92,7 +103,7 @@ class SingleUseProtocol(UpstreamProtocol):
 
 
 class UpstreamResponse(ClientResponse):
-    """A response that connects `on_interim` to its connection."""
+    """A response that passes its interim responses to the callback that the current task has set in `on_interim`."""
 
     async def start(self, connection: Connection) -> ClientResponse:
         """Wait for the final response."""
