@@ -1,7 +1,18 @@
-"""Refuses requests that another gate meant for a different service. A pod's address can be reused within seconds.
+"""Refuses a request that another gate has forwarded to this address, but meant for a different service.
 
-A standby names its service in a header, and a peer presents its key. A request with neither is a client's, or comes
-from an older standby, and is served.
+Gates forward requests to the IP addresses of pods. When a pod is deleted, a pod of another service can get its address
+within seconds, before the sender knows. The wrong agent would then execute the request.
+
+Two sorts of gates forward requests, and each marks them:
+
+- A *standby*, which receives the requests of a service that has no pods, names its service in a header.
+- A *peer*, which shares its queue with the other gates of its service, presents a key. A gate that has no peers refuses
+  every such request.
+
+A request with neither mark comes from a client or from an older standby, and is served.
+
+Example: the standby of service A forwards a request to 10.0.0.7, which now belongs to service B. B's gate responds with
+421 (Misdirected Request). The standby then returns 503, and the client can retry.
 """
 
 from __future__ import annotations

@@ -1,4 +1,12 @@
-"""The admin endpoints of the gate: metrics, health checks and draining."""
+"""The admin port of the gate: metrics, health checks, and the two hooks that drain a pod.
+
+When a pod terminates, the kubelet runs the `preStop` hooks of both containers. The gate's hook posts to `/drain`, which
+makes the pod unready. The agent's hook requests `/drained`, which responds only when the agent has no work left. The
+kubelet sends SIGTERM to the agent after that response, so runs in flight can finish.
+
+Example: a pod is deleted at 0 s, and has a run that ends at 40 s. The gate then closes its port for clients, and
+`/drained` responds about a second later.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +26,12 @@ from agentscaler_gate.work.tracker import Work
 from agentscaler_runtime import CONTENT_TYPE, Runtime
 
 _DRAIN_BEGINS_WITHIN_SECONDS: Final = 15.0
-"""How long `/drained` waits for a drain to start. The `preStop` hooks of both containers start in no fixed order, and
-the gate's hook has to start a process, which takes seconds on a busy node. A wait that is too short loses the queued
-runs. A long wait only delays a liveness restart."""
+"""How long `/drained` waits for a drain to start, before it concludes that the pod is not terminating.
+
+The `preStop` hooks of both containers start in no fixed order, and the gate's hook has to start a process, which takes
+seconds on a busy node. With too short a wait, the agent would stop before the drain, and the queued runs would be lost.
+A long wait only delays the restart of an agent that has failed its liveness probe.
+"""
 _OF_THE_POD: Final = ("127.0.0.1", "::1")
 """Not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6."""
 _OF_BROWSER_OR_PROXY: Final = ("Origin", "Forwarded", "X-Forwarded-For")
@@ -36,9 +47,9 @@ class Inbound:
     agent: Agent
     listener: Port
     introduced: Callable[[], bool]
-    """Returns whether the gate's peers know it, or it has none."""
+    """Returns whether the gates with which this one shares its queue (its *peers*) know it. True without peers."""
     leave: Callable[[], Awaitable[None]] | None
-    """Tells its peers that the agent stops."""
+    """Tells the peers that the agent is about to stop. None without peers."""
 
 
 class Admin:
@@ -76,7 +87,8 @@ class Admin:
     async def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
         if request.remote not in _OF_THE_POD:
             return web.Response(status=403, text="Only a process in the same pod can start or cancel a drain.\n")
-        # An agent's tools fetch URLs and run browsers from inside the pod, and a prompt can choose the URL.
+        # A local address is not enough. An agent's tools fetch URLs and run browsers from inside the pod, and a prompt
+        # could point them at this port. The next two checks refuse such requests.
         if request.method != "POST":
             return web.Response(status=405, headers={"Allow": "POST"}, text="Use POST to start or cancel a drain.\n")
         if any(name in request.headers for name in _OF_BROWSER_OR_PROXY):
@@ -114,7 +126,8 @@ class Admin:
         A client whose connection is refused can try another pod.
         """
         await self._runtime.wait_drained()
-        # Later requests are waited for once the listener is closed, or overlapping polls could keep it open forever.
+        # First wait only for the requests that are open now. Clients that poll in overlapping requests would otherwise
+        # keep the listener open for ever. The loop waits for newer requests, after it has closed the listener.
         await self._wait_for_work(opened_before=self._work.clock())
         while self._inbound and self._inbound.listener.is_open:  # repeat if the drain was canceled in the meantime
             if self._inbound.leave is not None:

@@ -1,8 +1,17 @@
-"""The agent's forward proxy variables, as the gate gets them when its pod starts.
+"""Checks that a forward proxy (`HTTP_PROXY`) does not intercept the agent's calls to the gate.
 
-The operator cannot read Secrets, a ConfigMap can change, and a webhook adds variables only to pods. So only the gate
-sees the values that apply. The template gives it the same sources as the agent, through variables that an older gate
+The agent calls model providers through the gate's *egress proxy*, with plain HTTP on 127.0.0.1. If the agent has
+`HTTP_PROXY`, and `NO_PROXY` lacks 127.0.0.1, its HTTP client may send those calls to the forward proxy instead, with
+the API key in clear text. The gate then keeps the agent from starting.
+
+The operator cannot always make this check: it cannot read Secrets, a ConfigMap can change, and a webhook adds variables
+only to pods. It therefore gives the gate's container a copy of each proxy variable from each source in the agent's
+`envFrom`, and the gate checks the values when the pod starts. The copies have names of their own, which an older gate
 ignores.
+
+Example: the agent's first source is a Secret with `HTTP_PROXY` and `NO_PROXY=.internal`. The gate gets them as
+`AGENTSCALER_HTTP_PROXY_0` and `AGENTSCALER_NO_PROXY_0`. `from_sources` restores their names, and `proxies_localhost`
+returns True, unless the operator has itself added 127.0.0.1 to the agent's lists.
 """
 
 from __future__ import annotations
@@ -12,12 +21,15 @@ from collections.abc import Iterable, Mapping
 from typing import Final
 
 PLAIN_PROXIES: Final = ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy")
-"""The proxies for plain HTTP, which the egress proxy serves."""
+"""The variables that set a forward proxy for plain HTTP, and so apply to the agent's calls to the egress proxy."""
 PROXIES: Final = (*PLAIN_PROXIES, "HTTPS_PROXY", "https_proxy")
 LISTS: Final = ("NO_PROXY", "no_proxy")
 """The lists of hosts that bypass the proxy. Clients differ in which spelling they prefer."""
 UNCHANGED_VARIABLE: Final = "AGENTSCALER_CHECK_LISTS"
-"""Names the lists that the agent has as the gate does, because the operator has not added localhost to them."""
+"""The variable in which the operator names those of `LISTS` to which it has not added 127.0.0.1 for the agent.
+
+The gate has the same value of such a list as the agent, and has to check it.
+"""
 REFUSAL: Final = (
     "The pod has HTTP_PROXY or ALL_PROXY, and NO_PROXY or no_proxy lacks 127.0.0.1. The agent could send its provider "
     "calls to that forward proxy instead of the gate, with their API key in clear text. Add 127.0.0.1 to the list in "
@@ -43,10 +55,12 @@ def exempt_localhost(lists: Iterable[str]) -> bool:
 
 
 def proxies_localhost(environment: Mapping[str, str]) -> bool:
-    """Return whether the gate's variables show that the agent's calls for it can go to a forward proxy."""
+    """Return whether the gate's variables show that the agent's calls to 127.0.0.1 can go to a forward proxy."""
     if UNCHANGED_VARIABLE not in environment or not any(map(environment.get, PLAIN_PROXIES)):
         return False
     unchanged = environment[UNCHANGED_VARIABLE].split(",")
+    # Reconstruct the agent's lists. One that the operator has changed is known to contain 127.0.0.1.
     lists = [value for name in LISTS if (value := environment.get(name) if name in unchanged else "127.0.0.1")]
-    # A reference that is left names a variable that only the agent has, so that list is unknown.
+    # Without any list, no host is exempt. A list with an unexpanded `$(NAME)` refers to a variable that only the agent
+    # has. Its value is unknown, so the check skips it.
     return not exempt_localhost(each for each in lists or [""] if "$(" not in each)

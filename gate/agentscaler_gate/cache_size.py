@@ -1,4 +1,10 @@
-"""How much of the gate's memory limit the response cache may use. The gate and the operator share this rule."""
+"""Divides the gate's memory limit between its connections and its cache of model providers' responses.
+
+The gate enforces this rule, and the operator uses the same rule when it chooses the size of the cache.
+
+Example: with a limit of 256 MiB, 128 MiB remain for the cache, and its entries may fill 75% of them, which is 96 MiB.
+If the cache is set to only 48 MiB, it reserves 48 / 0.75 = 64 MiB, and connections can use the rest.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,11 @@
-"""The options of `agentscaler gate`. The server is imported only when it runs.
+"""Parses and checks the options of `agentscaler gate`, and starts what they select.
 
-This command uses argparse because typer, which the other commands use, would add 11 MiB to every pod.
+The command has three modes. It normally runs the sidecar. With `--standby`, it runs a gate without an agent, which
+holds the requests of a service that has been scaled to zero. With `--drain`, it asks a running gate to drain, and
+exits.
+
+Each mode imports its server only when it runs, because imports delay the start of every pod. The command uses argparse
+because typer, which the other commands use, would add 11 MiB to every pod.
 """
 
 from __future__ import annotations
@@ -43,8 +48,12 @@ if TYPE_CHECKING:
 
 _MAX_SECONDS: Final = 86_400
 _GC_THRESHOLDS: Final = (5_000, 2, 4)
-"""With CPython's 700, the collector examines the requests in progress again and again, which takes 5 % of the CPU time.
-Full collections are as frequent as with the defaults, so the cycles of a long connection are freed no later."""
+"""The thresholds of Python's garbage collector, which make it collect young objects less often.
+
+With CPython's default of 700, the collector examines the requests in progress again and again, which takes 5 % of the
+CPU time. The other two numbers keep full collections as frequent as with the defaults, so the reference cycles of a
+long connection are freed no later.
+"""
 _DESCRIPTION: Final = (
     "Run the gate, a sidecar reverse proxy in front of an agent. It limits concurrent runs (agent requests), queues "
     "the excess, exports metrics, and drains in-flight runs before the pod terminates."
@@ -96,6 +105,7 @@ def gate(words: Sequence[str]) -> None:
 
 
 def _stand_by(parsed: Namespace, listen: Address, admin: Address) -> None:
+    """Run the standby, which holds requests while the service has no pods."""
     with _quick_imports():
         import asyncio  # noqa: PLC0415 (see the module)
 
@@ -151,10 +161,13 @@ def _runs(parsed: Namespace) -> Runs:
 
 @contextmanager
 def _quick_imports() -> Iterator[None]:
-    """Skip two costs of importing the server, which delay every new pod.
+    """Avoid two costs while the context imports the server. Both would delay every new pod.
 
-    aiohttp loads the CA bundle twice for default TLS contexts. The gate never uses those: the egress proxy has its own.
-    The garbage collector would examine the modules again and again, and later pause all requests to do so.
+    On import, aiohttp loads the CA bundle twice for its default TLS contexts. The gate never uses those, because the
+    proxy for model providers creates its own. The context therefore points aiohttp at an empty bundle.
+
+    The garbage collector would examine the new modules again and again during the import, and later pause all requests
+    to do so. The context turns it off, and then exempts the imported objects from all later collections.
     """
     bundle = os.environ.get("SSL_CERT_FILE")
     os.environ["SSL_CERT_FILE"] = os.devnull
@@ -402,6 +415,7 @@ def _check_times(parser: ArgumentParser, parsed: Namespace) -> None:
             parser.error(f"{flag} must be between 0 and {_MAX_SECONDS}.")
         if "timeout" in name and not seconds:
             parser.error(f"{flag} must be more than 0. For no limit, leave it out.")
+        # One of these options applies to the requests of clients. All others apply to calls to model providers.
         of_requests = name == ("run_timeout_seconds" if parsed.standby is None else "max_hold_seconds")
         if not of_requests and parsed.egress_listen is None:
             parser.error(f"{flag} requires --egress-listen, for example --egress-listen=127.0.0.1:15081.")
@@ -482,7 +496,12 @@ def _address(option: str, text: str) -> Address:
 
 
 def _keep_agent_from_starting(text: str) -> NoReturn:
-    """Fail the `postStart` hook, and wait to be stopped. The kubelet can take a sidecar that exits for started."""
+    """Report a configuration error in such a way that the agent's container does not start.
+
+    Exiting is not enough: the kubelet can regard a sidecar that has exited as started, and go on to start the agent.
+    The gate therefore writes the error to the termination log. Its `postStart` hook finds the text there and fails, and
+    the gate waits until the kubelet stops it. Outside Kubernetes there is no such log, and the gate just exits.
+    """
     if os.access(TERMINATION_LOG, os.W_OK):
         signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM})
         Path(TERMINATION_LOG).write_text(text)

@@ -1,27 +1,42 @@
-"""The defaults of the gate's options. The operator uses them to describe and compare gates."""
+"""The defaults of the gate's options, and the environment variables that it reads.
+
+The operator imports them to describe and compare gates. Some options are variables and not flags, because a user can
+pin an older gate image, which would refuse to start with an unknown flag.
+
+A *standby* is a gate without an agent, which receives the requests of a service that has been scaled to zero.
+"""
 
 from __future__ import annotations
 
 from typing import Final
 
 WORKERS: Final = 8
-"""The limit on concurrent runs until `tuning.json` sets one."""
+"""The limit on concurrent runs, until the operator sets one in `tuning.json`, the settings file of the pod."""
 QUEUE_SIZE: Final = 100
+"""The most runs that may wait for a worker. Further runs get status 503."""
 LARGEST_QUEUE: Final = 1000
-"""The default queue grows up to this size if runs are short. They would fill it long before a new pod is ready."""
+"""The size up to which the default queue grows if runs are short.
+
+Many short runs would fill a queue of `QUEUE_SIZE` long before a new pod is ready.
+"""
 DRAIN_SECONDS: Final = 3
+"""The shortest drain. A terminating pod still receives new connections for about this long."""
 RUN_METHODS: Final = ("POST",)
 RUN_PATHS: Final = ("/*",)
 STANDBY_HOLD_SECONDS: Final = 120
+"""How long a standby keeps a request waiting for the first pod."""
 TERMINATION_LOG: Final = "/dev/termination-log"
-"""The kubelet's file for a container's last message. A gate writes to it to make its `postStart` hook fail."""
+"""The kubelet's file for a container's last message.
+
+A misconfigured gate writes its error there. Its `postStart` hook then fails, which keeps the agent from starting.
+"""
 SERVICE_VARIABLE: Final = "AGENTSCALER_SERVICE"
-"""Identifies the service of a gate or a standby. It is no flag, because an older image would refuse to start."""
+"""Identifies the service of a gate or a standby, so that a gate can refuse a request that is meant for another one."""
 PODS_VARIABLE: Final = "AGENTSCALER_STANDBY_PODS"
-"""NAME:PORT of the ready pods in DNS. It is no flag, because a pinned older gate image would reject one."""
+"""NAME:PORT, where NAME is the DNS name under which a standby finds the agent's ready pods."""
 UID_VARIABLE: Final = "AGENTSCALER_POD_UID"
-"""The uid of a standby's pod. A request that names it comes from a client that can read the pod."""
+"""The uid of a standby's pod. The operator sends it with a command, to show that it can read the pod from the API."""
 AGENT_IPS_VARIABLE: Final = "AGENTSCALER_AGENT_IPS"
-"""The pod's addresses, with commas. The gate prefers them to loopback. It is no flag, for the sake of older images."""
+"""The pod's IP addresses, separated by commas. The gate connects to the agent at one of them rather than loopback."""
 PROXIES_VARIABLE: Final = "FORWARDED_ALLOW_IPS"
-"""The proxies that the agent trusts. uvicorn and gunicorn read the same variable."""
+"""The proxies whose `X-Forwarded-*` headers the agent trusts. uvicorn and gunicorn read the same variable."""

@@ -1,7 +1,8 @@
-"""The `preStop` hook of the gate's container, which asks the local gate to drain.
+"""The `preStop` hook of the gate's container, which asks the gate in the same pod to drain.
 
-The gate can keep the agent alive only after it knows of the drain. On a busy node each import costs about a second, so
-this module imports almost nothing.
+The agent's own `preStop` hook delays its SIGTERM until the drain has ended. But that hook gives up if no drain begins
+within 15 s, so this one has to be fast. On a busy node each import costs about a second, so this module imports almost
+nothing, and writes its HTTP request by hand.
 """
 
 from __future__ import annotations

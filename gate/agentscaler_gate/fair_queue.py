@@ -1,5 +1,8 @@
 """A queue in which one client's batch does not stall the other clients. No I/O.
 
+The gate uses this queue instead of the order of arrival if the user has named a request header that identifies clients.
+Without it, a client that submits 100 runs at once would make every other client wait behind all of them.
+
 Question: which waiting run gets the next free worker?
 
 A client has a *batch* while at least `BATCH_RUNS` of its runs wait. Newer runs can overtake only a batch. They never
@@ -8,7 +11,7 @@ overtake any other client, however many runs that client has in flight.
 1. A free worker goes to the oldest run outside a batch, or else to the batch with the fewest runs in flight. A batch
    without a run in flight competes by age, as if it were no batch.
 2. While several clients use the pod, a client with a batch does not get the last worker, which is then *spare*. Order
-   alone would leave the other clients waiting for the end of a long run.
+   alone would not be enough: if the batch held all workers, another client would still wait for a long run to end.
 3. A full queue rejects the newest run of the largest batch.
 
 Runs that name no client are *anonymous*, and have the empty string as their client. They may come from many clients, so
@@ -44,12 +47,21 @@ MIN_WORKERS_FOR_SPARE: Final = 3
 BATCH_RUNS: Final = 3
 """The fewest waiting runs that count as a batch. A client with one or two keeps its place in the queue."""
 ONSET_SECONDS: Final = 0.5
-"""How long the last worker waits for the rest of a burst. Otherwise, a batch would take it before it had a queue."""
+"""How long a client that has just started several runs is treated as having a batch, although it has no queue yet.
+
+The runs of a burst arrive one by one. Without this time, they would take the last worker before three of them waited.
+"""
 REMOTE_BATCH_SECONDS: Final = 5.0
-"""How long a peer's report of a batch applies. The peer repeats it with each offer."""
+"""How long a client counts as having a batch after the gate of another pod has reported one.
+
+That gate repeats the report whenever it offers one of the client's runs to this pod.
+"""
 STARVING_SECONDS: Final = 60.0
-"""A batch that has got no worker for this long competes by age, unless it holds most workers. Otherwise, a long run
-of its own and a steady stream of other clients would keep it waiting."""
+"""A batch that has got no worker for this long competes by age, unless it holds most of the busy workers.
+
+A batch with a run in flight ranks behind all other clients. If that run is long and other clients keep arriving, the
+rest of the batch would otherwise wait until the run ends.
+"""
 
 
 @dataclass(slots=True)
@@ -164,7 +176,7 @@ class FairQueue(RunQueue):
         """Return the run that gets a free worker, or None if the worker stays idle.
 
         Args:
-            holds: Returns whether the runs of a route must stay in the queue, for example during a provider's outage.
+            holds: Returns whether the runs for a path must stay queued, for example during a model provider's outage.
             is_last: Whether this is the only free worker.
         """
         if not self._waiters:
@@ -197,7 +209,12 @@ class FairQueue(RunQueue):
         return next(reversed(self._clients[largest].waiters))
 
     def _choose(self, heads: Sequence[Waiter], rank: Callable[[Waiter], tuple[int, float]]) -> Waiter | None:
-        """Return the run with the lowest rank. `heads` has the first eligible run of each client."""
+        """Return the run with the lowest rank. `heads` has the first eligible run of each client.
+
+        Example: client A has a batch and 1 run in flight, and 2 anonymous runs are in flight. A newer anonymous run has
+        the lower rank. But all anonymous runs could come from one client, which would have more workers than A, so A
+        goes first. If A had 3 runs in flight, the anonymous run would go first.
+        """
         best = min(heads, key=rank, default=None)
         if best is None or best.admission.client:
             return best
@@ -211,7 +228,10 @@ class FairQueue(RunQueue):
         return min(not_overtaken, key=rank, default=best)
 
     def _displacement_weight(self, client: str) -> int:
-        """Return the size of a client's batch in a full queue. Anonymous runs count as the smallest possible batch."""
+        """Return the number of runs by which a full queue compares a client with others, to choose whose run to reject.
+
+        Anonymous runs may come from many clients, so together they count as no more than the smallest batch.
+        """
         return self._runs_of(client) if client else min(self._runs_of(client), BATCH_RUNS)
 
     def _runs_of(self, client: str) -> int:
@@ -245,6 +265,7 @@ class FairQueue(RunQueue):
         return (0, waiter.arrived_at) if self._is_starving(waiter) else self._rank(waiter)
 
     def _is_starving(self, waiter: Waiter) -> bool:
+        """Return whether a run's client has long been passed over, as `STARVING_SECONDS` describes."""
         entry = self._clients[waiter.admission.client]
         running_of_others = self._running_total - entry.running
         holds_most_workers = entry.running > running_of_others + 1

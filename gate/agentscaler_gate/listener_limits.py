@@ -1,4 +1,13 @@
-"""The limits of the gate's listeners, and the division of its memory between them."""
+"""Sets the limits of the gate's three listeners, and divides the gate's memory between them.
+
+The *inbound* listener takes the requests of clients, and the *egress* listener takes the agent's calls to model
+providers. Both share one *budget*, which is the memory that their connections may use. If it runs short, the gate
+rejects requests and closes stalled connections instead of being OOMKilled. The *admin* listener has a budget of its
+own.
+
+Example: the gate's container has a limit of 128 MiB, and there is no cache. The idle process is assumed to need 44 MiB,
+and the admin listener gets 4 MiB. That leaves a budget of 80 MiB for the other two.
+"""
 
 from __future__ import annotations
 
@@ -21,20 +30,29 @@ from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 
 INBOUND: Final = Limits()
 EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0, memory_wait_seconds=30.0)
-"""A call needs TLS buffers. It belongs to a run that is already in progress, so it may use the headroom. A burst
-of calls waits for memory, because a rejected call can fail its run."""
+"""The limits for calls to model providers, which differ from those for clients in three ways.
+
+A call counts for more memory, because it needs TLS buffers. It may use the whole budget, including the share that is
+closed to new runs, because it belongs to a run in progress. And it waits for memory, because a rejection can fail its
+run.
+"""
 ADMIN: Final = Limits(head_bytes=16_384, head_seconds=10.0)
 
 DEFAULT_LIMIT_BYTES: Final = 128 * MIB
 """The memory limit that the gate assumes if its container has none."""
 _AT_REST_BYTES: Final = 44 * MIB
+"""The memory that the process needs without any connection."""
 _ADMIN_BYTES: Final = 4 * MIB
 """The admin port has its own budget, so that clients cannot starve the probes and the `preStop` hooks."""
 _MIN_BYTES: Final = 8 * MIB
 _CHECK_SECONDS: Final = 0.5
 _MIN_READ_BYTES: Final = 4_096
 _ALL_READS_BYTES: Final = 8 * MIB
-"""The event loop reads from every ready socket before it forwards anything, so reads shrink as connections grow."""
+"""The most data that one iteration of the event loop should read from all connections together.
+
+The loop reads from every ready socket before it forwards anything. The gate therefore divides this size among the open
+connections. For example, each read takes at most about 8 KiB if there are 1,000 connections.
+"""
 _TRIM_ABOVE_SHARE: Final = 0.7
 _TRIM_STEP_BYTES: Final = 4 * MIB
 
@@ -42,7 +60,12 @@ log = logging.getLogger(__name__)
 
 
 class _Trimmer:
-    """Returns freed memory to the kernel. Otherwise a burst of small objects would add to an earlier one of buffers."""
+    """Returns freed memory to the kernel when the process nears its memory limit.
+
+    The allocator keeps the memory of freed buffers, and Python does not reuse it for small objects. A burst of
+    connections after a burst of uploads would then need the sum of both, although the budget counts only the current
+    one.
+    """
 
     def __init__(self, limit_bytes: int) -> None:
         self._threshold_bytes = int(_TRIM_ABOVE_SHARE * limit_bytes)

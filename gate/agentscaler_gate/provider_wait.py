@@ -1,16 +1,25 @@
 """Keeps new runs in the queue while a model provider could not serve them, for a bounded time.
 
+The agent sends its *calls* to model providers through the gate's *egress proxy*. If a provider fails, that proxy delays
+and retries the calls. A run that starts then only occupies a worker, or takes quota from the runs that have already
+started. It is better off in the queue, where this module *holds* it even if a worker is free.
+
 Question: may a run start now, or would it only occupy a worker while its provider calls fail?
 
-There are two *causes* for holding runs back: an outage, which has opened a circuit breaker, and a rate limit. The gate
-cannot see which run makes which call. It therefore decides by *route*, which is a run's path without the IDs in it. It
-assumes that a route needs the failing provider until one of its runs has succeeded without it.
+There are two *causes* for holding runs. One is an outage, in which so many calls have failed that the proxy's circuit
+breaker has opened. The other is a rate limit. The gate cannot see which run makes which call. It therefore decides by
+*route*, which is a run's path without the IDs in it:
 
-Invariant: a draining gate holds back no run, and a cause that persists ends in a rejection, not in an endless wait.
+- By default, a route is assumed to need the failing provider. It starts only an occasional run, as a test.
+- A route is *free* for 10 s after one of its runs has succeeded without the failing provider. Its runs are not held.
+- A route is *mixed* for 60 s after one of its runs has succeeded without any provider. An outage holds its runs only
+  while the pod is *crowded*, which means that at least half of the workers are busy.
+
+Invariant: a draining gate holds no run, and a cause that persists ends in a rejection, not in an endless wait.
 
 Example: a pod has 8 idle workers and a long queue of one route when a breaker opens. Runs start at 0, 5, 10 and 15 s,
-and their calls are held. Half of the workers are now busy, so the next runs start at 35 and 55 s. At 60 s, the gate
-rejects the runs that are still queued.
+and their calls wait in the egress proxy. The pod is now crowded, so the next runs start at 35 and 55 s. At 60 s, the
+gate rejects the runs that are still queued.
 """
 
 from __future__ import annotations
@@ -30,15 +39,18 @@ from agentscaler_runtime import CircuitOpenError, RejectReason, Runtime
 RUN_WAIT_SECONDS: Final = 60.0
 """The default for a run's longest wait for a provider. It equals the default for the longest hold of a call."""
 RATE_LIMIT_SECONDS: Final = 20.0
-"""The longest wait for a rate limit while the queue holds more runs than have started in this time.
+"""The longest wait for a rate limit during an overload, in which more runs are queued than have started in this time.
 
-In such a sustained overload, a longer queue would only make every run slower. A shorter queue is shrinking, so its runs
-get the full wait.
+A longer wait would not let more runs through the rate limit, and would only make every run slower. With fewer queued
+runs, the queue is about to clear, so its runs may wait for the full time.
 """
 START_EVERY_SECONDS: Final = 5.0
 """One run of a held route starts this often, because it may show a recovery, or turn out to need no provider."""
 CROWDED_START_EVERY_SECONDS: Final = 20.0
-"""The same interval in an outage, once half of the workers are busy. It is longer, as each run keeps its worker."""
+"""The same interval during an outage, if the pod is crowded.
+
+It is longer, because each run that starts keeps its worker while its calls wait for the provider.
+"""
 FREE_SECONDS: Final = 10.0
 """For this long after one of its runs has succeeded without the failing provider, a route is not held at all.
 
@@ -47,7 +59,7 @@ It is short, because other runs of the route may need that provider.
 MIXED_SECONDS: Final = 60.0
 """For this long after one of its runs has needed no provider, an outage holds a route only if workers are scarce."""
 RAMP_SECONDS: Final = 5.0
-"""For this long after a rate limit, the runs in flight grow slowly.
+"""The duration of the *ramp*: for this long after a rate limit, the number of runs in flight may grow only slowly.
 
 Otherwise the whole queue would start at once, and every run would be slow.
 """
@@ -68,7 +80,7 @@ class Providers(Protocol):
         """Return whether an open breaker would hold a call."""
 
     def is_throttled(self) -> bool:
-        """Return whether new runs would only take quota from the started ones."""
+        """Return whether a rate limit delays the calls of started runs, with which new runs would only compete."""
 
     def served_at(self) -> float:
         """Return when a model that is failing or throttled last served a call. Infinity if no model is failing."""
@@ -81,10 +93,13 @@ class Providers(Protocol):
 
 
 class _WaitLimit:
-    """Enforces a longest wait, from the recent ticks at which one cause has held back the queue.
+    """Decides which queued runs have waited for too long because of one cause. A *tick* is one check of the queue.
 
-    It rejects runs only if those ticks cover half of the longest wait. Otherwise a short hold would reject the runs
-    that have mostly waited for a worker.
+    A run may have spent most of its wait behind other runs, and a short outage should not reject it for that. Runs are
+    therefore rejected only if the cause has held the queue for at least half of the last `max_seconds`.
+
+    Example: `max_seconds` is 60, and a run has waited for a worker for 58 s when an outage begins. It is not rejected 2
+    s later, but only if the outage lasts for 30 s.
     """
 
     def __init__(self, max_seconds: float) -> None:
@@ -185,9 +200,11 @@ class ProviderWait:
         # The gate rejects the runs that arrived up to `cutoff`.
         cutoff = self._wait_limits[cause].tick(now)
         if cause is RejectReason.BREAKER:
-            # A run that starts too late for its client would still act, and so would the client's next attempt.
+            # Also reject a run that could no longer finish before its client gives up. The agent would execute it
+            # anyway, and then the client's retry as well, so its side effects would happen twice.
             cutoff = max(cutoff, now - self._providers.useful_wait_seconds())
-        # In a fair queue, the shorter wait of an overload spares a client while another one has a larger batch.
+        # An overload shortens the wait below. If the queue is shared fairly among clients, a client keeps the full wait
+        # as long as another client has more runs queued.
         light_client_cutoff = cutoff
         if cause is RejectReason.RATE_LIMIT:
             overload_cutoff = self._overload_wait_limit.tick(now)
@@ -199,13 +216,18 @@ class ProviderWait:
         )
 
     def _holds(self, route: str) -> bool:
-        """Return whether the next run of a route must stay in the queue, even if a worker is free."""
+        """Return whether the next run of a route must stay in the queue, even if a worker is free.
+
+        Example: no model works, and a pod has 8 workers. With up to 3 busy, a route starts one run every 5 s, or any
+        number if it is mixed. With 4 to 6 busy, it starts one every 20 s. With 7 busy, it starts none.
+        """
         if (cause := self._cause()) is None or route in self._free_routes:
             return False
-        # A request without a route is a peer that asks for a worker. That peer starts its own occasional runs.
+        # An empty route means that the gate of another pod asks for a worker for one of its runs. That gate starts its
+        # own test runs, so this one need not.
         if not route or not self._max_seconds:
             return True
-        if route not in self._last_start_by_route:
+        if route not in self._last_start_by_route:  # its first test run starts at once
             return False
         interval_seconds = START_EVERY_SECONDS
         if cause is RejectReason.BREAKER:
@@ -241,7 +263,11 @@ class ProviderWait:
         return None
 
     def _outage_holds_runs(self) -> bool:
-        """Return whether no model works, or another model works but workers are getting scarce for its runs."""
+        """Return whether an open breaker is a reason to hold runs.
+
+        It is if no model works. If another model works, runs may need only that one, so they start until the pod is
+        crowded.
+        """
         try:
             self._runtime.check_providers()
         except CircuitOpenError:
@@ -249,7 +275,11 @@ class ProviderWait:
         return bool(self._max_seconds) and self._is_crowded()
 
     def _rate_limit_holds_runs(self, providers: Providers) -> bool:
-        """Return whether a rate limit, or the ramp after one, allows no further run. A limit restarts the ramp."""
+        """Return whether a rate limit, or the ramp after one, allows no further run.
+
+        Example: 6 runs are in flight when the gate last sees the rate limit. It allows 7 after 1 s, and 8 after 2 s.
+        After 5 s, only the worker limit applies. If the rate limit returns, the ramp begins again.
+        """
         now = self._clock()
         running = self._runtime.running
         if self._max_seconds and providers.is_throttled():

@@ -1,4 +1,16 @@
-"""The gate process: startup of its listeners, and shutdown."""
+"""Runs the gate process: builds its parts, starts its listeners, and shuts down after a drain.
+
+The gate has up to three listeners:
+
+- The *inbound proxy* takes the requests of clients, and passes them to the agent.
+- The *egress proxy* takes the agent's calls to model providers. During an outage it *holds* them: it delays and retries
+  them instead of returning errors.
+- The *admin port* serves metrics, health checks and the hooks of a drain.
+
+They share a `Runtime`, which has the worker limit, the queue and the metrics. It reads `tuning.json`, the file through
+which the operator changes the settings of a running pod. They also share `Work`, the record of unfinished work for
+which a drain waits.
+"""
 
 from __future__ import annotations
 
@@ -65,13 +77,13 @@ class Options:
     providers: Mapping[str, URL] = field(default_factory=dict)
     """URLs by provider name. Empty for the well-known providers."""
     never_hold: frozenset[str] = frozenset()
-    """The providers, or their embeddings, whose errors the agent handles."""
+    """The providers, or only their embedding calls, whose errors go to the agent at once because it handles them."""
     memory_limit_bytes: int | None = None
     """The memory that the gate may use, or None for the limit of its container."""
     peers: tuple[Address, ...] = ()
-    """The gates that share their queues and sessions. Empty if this gate works alone."""
+    """The addresses of the gates with which this one shares queued runs and sessions. Empty if it works alone."""
     session_headers: tuple[str, ...] = ()
-    """Session headers in addition to `Mcp-Session-Id`."""
+    """The headers, in addition to `Mcp-Session-Id`, that name a *session*: requests that must reach the same pod."""
     session_idle_seconds: float = IDLE_SECONDS
     session_drain_seconds: float = SESSION_DRAIN_SECONDS
     cache: Scope | None = None
@@ -81,15 +93,17 @@ class Options:
     max_hold_seconds: float | None = None
     """The longest hold of a provider call, or None for the default."""
     max_run_wait_seconds: float = RUN_WAIT_SECONDS
-    """How long a run waits for a provider. With 0, an open circuit breaker rejects it at once."""
+    """How long a run stays queued because a provider is failing. With 0, an open circuit breaker rejects it at once."""
     ignored_paths: tuple[str, ...] = ()
-    """Patterns of the paths that do not keep the service awake."""
+    """Patterns of the paths whose requests do not keep the service from scaling to zero."""
     caller_header: str | None = None
     """The header that names the client of a run, or None to serve runs in order of arrival."""
     service: str = ""
     """The identity of the service, or empty if it is unknown."""
     pod_ips: tuple[str, ...] = ()
+    """The pod's IP addresses, at which the gate prefers to connect to the agent."""
     trusted_proxies: str = ""
+    """The addresses that may set `X-Forwarded-*` headers, or empty if they are unknown."""
 
 
 async def serve(options: Options) -> None:
@@ -155,10 +169,12 @@ class _Gate:
     provider_wait: ProviderWait
 
     async def start_inbound(self, agent: Agent, address: Address) -> tuple[Inbound, Group | None]:
+        """Start the proxy for clients. Return its parts that the admin port needs, and the group of peers, if any."""
         options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
         await stack.enter_async_context(agent)
         runtime.metrics.open_calls.is_up = lambda: agent.listens
         await stack.enter_async_context(bypass.watched(options.agent, registry))
+        # With peers, the sessions are also written to a journal file, so that they survive a restart of the gate.
         identity = ascii((address, options.agent, options.peers, options.settings_dir))
         journal = Journal(identity) if options.peers else None
         sessions = Sessions(registry, options.session_headers, options.session_idle_seconds, journal=journal)
@@ -201,6 +217,7 @@ class _Gate:
         return Inbound(agent, listener, lambda: group is None or group.discovery.introduced, leave), group
 
     async def start_egress(self, address: Address) -> None:
+        """Start the proxy for the agent's calls to model providers, and let runs wait while a provider fails."""
         from agentscaler_gate.egress.proxy import PROVIDERS, EgressProxy  # noqa: PLC0415 (see the class)
 
         options = self.options

@@ -3,8 +3,9 @@
 Question: how many clients outside the pod are connected directly to the agent's port? All containers of a pod share one
 network namespace, so the kernel's connection table shows them to the gate.
 
-Invariant: a connection counts only if it is open in two consecutive samples. That excludes the kubelet's probes, which
-also go directly to the agent. Linkerd keeps the connections of probes open, so `through_linkerd` has its own test.
+Invariant: the gate reads that table once per second, and counts a connection only if it is in two consecutive samples.
+That excludes the kubelet's probes, which also go directly to the agent, but are short. The proxy of the service mesh
+Linkerd keeps the connections of probes open, so `through_linkerd` looks at the duration of each request instead.
 
 Example: a client is connected from 0.5 s to 3.5 s, so it is in the samples at 1, 2 and 3 s. The gauge
 `agent_bypassing_connections` rises to 1 at 2 s, and returns to 0 at 18 s, which is 15 samples after the last match.
@@ -133,7 +134,12 @@ def through_linkerd(port: int) -> int:
 
 
 def is_long_request(client: TcpSocket) -> bool:
-    """Return whether the latest request on a client's socket has lasted longer than a probe does."""
+    """Return whether the latest request on a client's socket has lasted longer than a probe does.
+
+    The kernel reports only when the socket last sent and received data. For example, it sent a request 5 s ago. If it
+    has received nothing since, the request has lasted 5 s. If it last received data 4.9 s ago, the request took 0.1 s,
+    and the connection has been idle since.
+    """
     sent_seconds_ago = client.sent_seconds_ago
     received_seconds_ago = client.received_seconds_ago
     if received_seconds_ago is None or received_seconds_ago > sent_seconds_ago:

@@ -1,5 +1,8 @@
 """Applies MCP cancellations to calls that still wait for a worker.
 
+MCP is the Model Context Protocol. A *call* is one of its JSON-RPC requests, such as a tool call, and a *session* is the
+series of requests of one client, which share a session ID.
+
 An MCP client cancels a call with a separate request, `notifications/cancelled`. The gate never queues that request, so
 it overtakes a queued call. The agent would ignore the cancellation of a call that it has not seen, and run it later.
 

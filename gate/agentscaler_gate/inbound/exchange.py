@@ -1,4 +1,15 @@
-"""The state of one request and its response, which the proxy and the relay share."""
+"""The state of one request and its response, while they pass from a client through the gate to the agent and back.
+
+Two classes share this state. The *proxy* (`proxy.py`) classifies the request, and makes a run wait for a worker. The
+*relay* (`relay.py`) then transfers the request *upstream*, which is to this pod's agent or to the gate of another pod.
+
+Terms:
+
+- A *quick request* could be a run by its method and path, but similar requests have ended quickly, as logins do. It may
+  skip the queue.
+- A *subscription* is a GraphQL response that stays open for later results. Like a WebSocket, it can be idle for long.
+- A *session* is a series of requests that must reach the same pod, such as those with one `Mcp-Session-Id`.
+"""
 
 from __future__ import annotations
 
@@ -30,7 +41,7 @@ class Exchange:
     socket: bool
     """Whether the request is a WebSocket handshake."""
     progress: Progress = field(init=False)
-    """Tells a drain whether the request still has work. The proxy sets it immediately, as it needs `close`."""
+    """Tells a drain whether the request still has work. The proxy sets it right after creating the exchange."""
     activity: SocketActivity | None = None
     """The frames of the WebSocket, once the handshake has succeeded."""
     response: ProxiedResponse = field(default_factory=ProxiedResponse)
@@ -44,11 +55,14 @@ class Exchange:
     route: str = ""
     """The path of a run, without the IDs in it."""
     timed: Timed | None = None
-    """The limiter's measurement of a run. It is None if the run may never pass the queue as a quick request."""
+    """Measures the request's duration, from which the gate learns which requests are quick.
+
+    It is None if the request must always wait in the queue.
+    """
     upload: Upload | None = None
     """Set if the body is still arriving when the run starts, and the run may give up its worker meanwhile."""
     client: str = ""
-    """The ID of the client for the fair queue, or an empty string if it is unknown."""
+    """The ID of the client, by which the queue shares workers fairly. It is empty if the client is unknown."""
     session: Session | None = None
     """The session that the request names, if any."""
     run: Run | None = None
@@ -68,8 +82,8 @@ class Exchange:
     def final_status(self, result: web.StreamResponse | None = None) -> int | None:
         """Return the outcome of a run that has ended, as a status. It is None if the client left without a response.
 
-        A server error of the transfer takes precedence. Next comes the body, in which a protocol can report a failure
-        despite status 200.
+        A response can begin with status 200 and still fail. If the agent then breaks off the response, the result of
+        the transfer is 502, and that counts. Otherwise the body decides, in which a protocol can report an error.
 
         Args:
             result: What `Relay.transfer` has returned, or None if the transfer was interrupted.

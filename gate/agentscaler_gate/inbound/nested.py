@@ -1,21 +1,27 @@
-"""Ends the deadlock of nested runs.
+"""Ends the deadlock that occurs when the runs of a service call that same service.
+
+A *parent* is a run that calls its own Service, for example to start a sub-agent. That request reaches a gate as a new
+run, the *child*, which needs a worker of its own. The parent keeps its worker while it waits for the response. If
+parents hold all workers, their children stay in the queue and no run can finish.
 
 Question: do the runs that hold all workers wait for runs in the queue, and if so, for which one?
 
-A *parent* is a run that calls its own Service. That *call* is an outgoing connection of the agent, and it reaches a
-gate as a new run, the *child*. If parents hold all workers, their children stay in the queue and no run can finish.
+A child looks like any other request, so the gate has to guess from timing. The kernel shows it the agent's outgoing TCP
+connections, here named *calls*, and when each of them last sent and received data. The gate then takes these steps:
 
-The gate cannot see which run is a child, so it goes by timing:
+1. It suspects a deadlock, here named a *stall*, if runs are queued, the runs that hold the workers are all older than
+   the *stall time*, and the agent's calls have been silent for that time. The stall time is normally at least 20 s.
+2. It starts one queued run above the worker limit, as an *extra run*. It prefers a run that arrived at the moment when
+   the agent sent a call, and otherwise takes the newest. The oldest would often be one more parent. It also keeps a
+   list of the next most likely children, the *candidates*.
+3. If the extra run ends while an older run is still in flight, it has *helped*: it was probably the child of that run.
+   The next candidate then starts at once, without another stall time.
+4. If no further extra run is allowed and the stall lasts for 11 minutes, the gate rejects a likely child with 503. Its
+   parent then gets a response, and can end.
 
-1. The pod *stalls* if no run ends for a long time, and the agent's calls stay silent.
-2. The gate then starts one queued run above the worker limit, as an *extra run*. It prefers a run that arrived at the
-   moment when the agent sent a call, and otherwise takes the newest. The oldest would often be one more parent.
-3. If the extra run ends while an older run is still in flight, it has *helped*: it was probably a child. The next
-   candidate then starts in its place.
-4. If no further extra run is allowed and the stall lasts for `REJECT_SECONDS`, the gate rejects a likely child.
-
-Invariant: no extra run takes the pod more than `workers.maxExtraRuns` above its limit, or above the concurrency at
-which the agent is known to refuse runs.
+Invariant: no extra run takes the pod more than `workers.maxExtraRuns` above its limit. The operator sets that number,
+which is lower if memory is short. Nor does an extra run exceed the concurrency at which the agent is known to refuse
+runs.
 
 Example: a pod has 2 workers. Two parents start at 0 s and send their calls at 1 s, so two children enter the queue. At
 21 s both calls have been silent for 20 s, and one child starts as an extra run. It ends at 26 s, before its parent, so
@@ -41,24 +47,31 @@ from agentscaler_runtime.run_queue import Waiter
 TICK_SECONDS: Final = 1.0
 """The time between two checks for a stall. It is short compared with every stall time below."""
 MIN_STALL_SECONDS: Final = 20.0
-"""The shortest time without progress that counts as a stall. Above it, the time is twice the longest recent run.
+"""The shortest stall time. The stall time is twice the duration of the longest recent run, but at least this.
 
 A lower value would end a deadlock sooner, but start more needless extra runs in a pod that is merely full.
 """
 MAX_STALL_SECONDS: Final = 120.0
-"""The longest stall time if a queued run arrived together with a call, so that one long run prolongs no deadlock.
+"""The longest stall time, if a queued run arrived at the moment of a call and so is probably a child.
 
-Without such a run, the stall time has no upper bound. Candidates also expire after this time without use.
+Without this cap, one recent run of an hour would let a deadlock last for two hours. If no queued run arrived at the
+moment of a call, the evidence is weaker, and the cap does not apply. The gate also forgets its candidates if it has not
+used them for this time.
 """
 REPEAT_SECONDS: Final = 2.0
-"""The stall time while the gate has candidates from an earlier stall. It is short, because a child can be a parent too.
+"""The stall time while the gate still has candidates from an earlier stall.
 
-Each run above the limit doubles it.
+An extra run can be a parent itself, and stall again. This short time saves a full stall time for each level of nesting.
+It doubles with each run above the limit, so that a wrong guess does not start many extra runs in quick succession.
 """
 _MAX_DOUBLINGS: Final = 4
 """How often `REPEAT_SECONDS` can double, which gives at most 32 seconds."""
 REJECT_SECONDS: Final = 660.0
-"""The shortest stall before a rejection. The SDKs of most providers end a healthy, silent call before that."""
+"""The shortest stall after which the gate rejects a run.
+
+A long call to a model is silent too, and looks like a stall. The SDKs of most providers end such a call with a timeout
+before this time has passed.
+"""
 REFUSED_SECONDS: Final = 1800.0
 """How long no extra run starts after the agent has refused one. It is long, because each attempt can fail a run."""
 _SILENT_SECONDS: Final = 5.0
@@ -80,9 +93,10 @@ class Tracked:
     is_extra: bool = False
     """Whether the gate has started the run above the worker limit."""
     turns: int = 1
-    """The factor for the run's timeout.
+    """The factor by which the gate multiplies the run's timeout.
 
-    It is above 1 for an extra run, because an agent with a pool of its own may first finish the runs ahead of it.
+    It is above 1 for an extra run. An agent with a fixed pool of threads may start that run only after the runs ahead
+    of it. For example, the third run in a pod with 2 workers gets twice the timeout.
     """
 
 
@@ -91,14 +105,15 @@ class _Candidates:
     """The queued runs that could be children of the stalled runs."""
 
     likeliest_first: list[Waiter]
-    """All that may start, by how close their arrival was to a call. Among equally close ones, the newest is first."""
+    """All queued runs that may start, by how close their arrival was to a call. In a tie, the newest is first."""
     newer: list[Waiter]
     """Those that arrived after all stalled runs had started, in the order of the queue.
 
-    In a deadlock, at least one pod has such a run.
+    A child arrives after its parent has started. In a deadlock, the child of the newest parent is therefore such a run
+    in some pod. A pod without one leaves it to the other pods to end the deadlock.
     """
     matching: list[Waiter]
-    """Those of `newer` that arrived together with a call, the newest first."""
+    """Those of `newer` that arrived within `_TRANSIT_SECONDS` of a call, the newest first."""
 
 
 class NestedRuns:
@@ -135,7 +150,11 @@ class NestedRuns:
         self._refused_at = -math.inf
         """When the agent last refused an extra run."""
         self._extra_sockets = 0
-        """The WebSockets that this stall has started. They stay counted, because an idle one can become active."""
+        """The WebSockets that have started as extra runs since a regular run last ended.
+
+        An idle WebSocket releases its worker, but can become active at any time. It therefore still counts as an extra
+        run.
+        """
         self._state_at_rejection = (0, 0.0)
         """The number of unanswered calls and the start of the newest stalled run, at the last rejection."""
         self._extra_runs_total = Counter(
@@ -150,7 +169,10 @@ class NestedRuns:
         self._started_at[run] = self._clock()
 
     def ended(self, run: Tracked, *, succeeded: bool, refused: bool = False) -> None:
-        """Record the end of a run, before it releases its worker. With `refused`, the agent had no room for it."""
+        """Record the end of a run, before it releases its worker, and learn from it whether the stall was a deadlock.
+
+        `refused` says that the agent responded with 429 or 503, and so had no room for the run.
+        """
         now = self._clock()
         started_at = self._started_at.pop(run)
         if not run.is_extra:
@@ -158,6 +180,7 @@ class NestedRuns:
         elif refused:
             self._refused_at = now
 
+        # A child ends before its parent. An extra run that ends before an older run was therefore probably a child.
         has_helped = run.is_extra and bool(self._next_extra_runs) and self._has_run_older_than(started_at)
         if has_helped:
             self._helped_at = now
@@ -165,6 +188,8 @@ class NestedRuns:
                 self._replace_ending_extra_run()
             return
 
+        # A run that was in flight when an extra run helped may have spent most of its time in the deadlock. Its
+        # duration would lengthen the stall time, and its end does not show that the stall was harmless.
         ended_without_help = self._helped_at < started_at
         if ended_without_help:
             if started_at < self._stalled_at:
@@ -177,7 +202,10 @@ class NestedRuns:
         return oldest_started_at < started_at
 
     def _replace_ending_extra_run(self) -> None:
-        """Start the next candidate, unless another extra run is in flight, whose own children may need the room."""
+        """Start the next candidate in place of an extra run that is ending.
+
+        Do nothing if another extra run is in flight. That run may be a parent too, and its child would need the room.
+        """
         other_runs = self._limiter.running - 1
         if other_runs <= self._limiter.limit and self._has_room_for_extra_run(other_runs):
             self._start_next_extra_run()
@@ -193,11 +221,15 @@ class NestedRuns:
                 self._respond_to_stall(await self._list_calls())
 
     def _starts_of_stalled_runs(self) -> list[float]:
-        """Return the start times of the oldest runs that together block the queue. Empty unless all are overdue."""
+        """Return the start times of the runs that block the queue, oldest first, if all are older than the stall time.
+
+        Return an empty list if one of them is younger, or if they do not fill the workers.
+        """
         limiter = self._limiter
         blocking_runs = max(limiter.limit, limiter.running)
-        # A fair queue keeps a spare worker for other clients. They can keep it busy with runs that end, while the
-        # children of the stalled client cannot get it.
+        # A fair queue can keep the last worker from a client with many queued runs, so that other clients can use it.
+        # That client's children cannot get this worker, so its parents are deadlocked although they hold one worker
+        # fewer than the limit. The runs of other clients on the last worker must not count as progress.
         if limiter.queue.keeps_spare and not any(run.is_extra for run in self._started_at):
             blocking_runs -= 1
         starts = list(self._started_at.values())[:blocking_runs]
@@ -213,7 +245,19 @@ class NestedRuns:
         return min(max(MIN_STALL_SECONDS, 2 * longest_run_seconds), maximum)
 
     def _respond_to_stall(self, calls: Sequence[TcpSocket] | None) -> None:
-        """Start an extra run or reject a child, if the agent's calls confirm the stall."""
+        """Start an extra run or reject a child, if the agent's calls confirm the stall.
+
+        Old runs alone prove no deadlock, because they may just be slow. A parent also has a silent call. The gate
+        therefore multiplies the duration of the stall by a *weight*, the number of silent calls per stalled run, and
+        acts when the product reaches the stall time.
+
+        Example: 2 runs have held both workers since 0 s, a newer run is queued, and the stall time is 20 s.
+
+        - With 2 silent calls, the weight is 1. An extra run starts as soon as both have been silent for 20 s.
+        - With 1 silent call, the weight is 1/2, and the extra run starts at 40 s.
+        - With no silent call, for example because both calls stream tokens, the weight is 0 and nothing happens.
+        - If the gate cannot list the calls (`calls` is None), the weight is 1/4, and the extra run starts at 80 s.
+        """
         starts = self._starts_of_stalled_runs()
         if not starts:  # a run has ended while the gate was listing the calls
             return
@@ -223,20 +267,24 @@ class NestedRuns:
         newest_start = starts[-1]
         silent_calls = _silent_calls(calls or (), stall_seconds, oldest_run_seconds=now - starts[0])
 
-        # Ideally, each stalled run has one silent call. But runs can share a connection, or wait for one. Fewer silent
-        # calls therefore do not rule out a deadlock: the time of the stall only counts for less.
+        # Two parents can share one connection, or one can wait for a free connection. Fewer silent calls than runs
+        # therefore only delay the response, and do not rule out a deadlock.
         weight = 1 / _UNKNOWN_CALLS_FACTOR if calls is None else min(len(silent_calls) / len(starts), 1)
+        # The stall began when the newest of these runs started. It begins again whenever the gate responds to it.
         weighted_seconds = (now - max(newest_start, self._stalled_at)) * weight
 
         candidates = self._rank_candidates([now - call.sent_seconds_ago for call in calls or ()], newest_start)
         if self._has_room_for_extra_run(self._limiter.running):
+            # A run that arrived at the moment of a call is good evidence, so `MAX_STALL_SECONDS` caps the wait.
             required_seconds = stall_seconds if candidates.matching else uncapped_stall_seconds
             if candidates.newer and weighted_seconds >= required_seconds:
                 self._stalled_at = now
                 first = candidates.matching[0] if candidates.matching else candidates.newer[-1]
+                # Each stalled run may have a child, so keep that many candidates for the time after `first`.
                 self._next_extra_runs = [first, *candidates.likeliest_first[: len(starts)]]
                 self._start_next_extra_run()
         elif weighted_seconds >= max(REJECT_SECONDS, uncapped_stall_seconds):
+            # No extra run is allowed, and the stall has lasted very long. Only a rejection can end it.
             unanswered_sent_at = [now - call.sent_seconds_ago for call in silent_calls if _awaits_response(call)]
             self._reject_a_child(candidates.matching, unanswered_sent_at, newest_start)
 
@@ -263,9 +311,11 @@ class NestedRuns:
         children = [
             waiter for waiter in matching if _seconds_from_nearest_call(waiter, unanswered_sent_at) <= _TRANSIT_SECONDS
         ]
-        # Each child has a call of its own. More matches than calls are a burst from a client.
+        # Each child has a call of its own. If more runs match than there are calls, they are probably a burst from an
+        # outside client that arrived at that moment by chance, and none is rejected.
         are_plausible = 0 < len(children) <= len(unanswered_sent_at)
-        # The rejection of a real child answers a call or ends a run. If neither happened, the last guess was wrong.
+        # Rejecting a real child answers its parent's call or ends the parent, and either changes this state. If the
+        # state is the same as at the last rejection, that guess was wrong, so the gate does not fail another run.
         state = (len(unanswered_sent_at), newest_start)
         if are_plausible and state != self._state_at_rejection:
             self._state_at_rejection = state
@@ -278,7 +328,7 @@ class NestedRuns:
         return is_below_bound and self._clock() >= self._refused_at + REFUSED_SECONDS
 
     def _may_start(self, waiter: Waiter) -> bool:
-        """Return whether a run still waits, and the limiter does not hold back the runs of its route."""
+        """Return whether a run is still queued, and is not being kept there because its model provider is failing."""
         return not waiter.turn.done() and not self._limiter.holds(waiter.admission.route)
 
     def _start_next_extra_run(self) -> None:
@@ -290,8 +340,10 @@ class NestedRuns:
         run.turns = 1 + self._limiter.running // self._limiter.limit
         self._extra_sockets += run.is_socket
         self._extra_runs_total.inc()
-        # An extra run normally takes over a regular worker only in its turn, so a wrong guess delays no older run. But
-        # while a parent that has had help is in flight, it takes the next free worker, or a new parent would get that.
+        # When a regular worker becomes free, either the extra run takes it over, or the oldest queued run gets it.
+        # Normally the extra run keeps its place in the order of arrival (`in_turn`), so that a wrong guess delays no
+        # older run. But if an extra run has helped a parent that is still in flight, the deadlock was real. The extra
+        # run then takes the next free worker, because the oldest queued run would probably be another parent.
         has_helped_parent = any(
             not other.is_extra and started_at <= self._helped_at for other, started_at in self._started_at.items()
         )

@@ -1,10 +1,13 @@
 """Lists the connections that the agent has opened to other servers.
 
-Question: which of the pod's TCP connections could be a run's call to another run? `nested.py` needs them to recognize a
-deadlock. All containers of a pod share one network namespace, so the kernel's socket table shows them to the gate.
+A run that calls its own Service keeps its worker while it waits for a second run. If such runs hold all workers, the
+pod is deadlocked. `nested.py` recognizes that by outgoing connections that stay silent, and gets them from this module.
 
-Invariant: the result has no incoming connection, none of the gate or of a service mesh's proxy, and none to the egress
-proxy, which only reaches model providers.
+Question: which of the pod's TCP connections could be a run's call to another run? All containers of a pod share one
+network namespace, so the kernel's socket table shows the agent's connections to the gate.
+
+Invariant: the result has no incoming connection, and none that the gate or a service mesh's proxy has opened. It also
+has none to the *egress proxy*, the gate's own port through which the agent calls model providers.
 
 Example: the agent has accepted a run on port 8000, calls a model through the egress proxy, and calls its own Service on
 port 80. Only the last connection is in the result.

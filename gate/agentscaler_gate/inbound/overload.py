@@ -1,8 +1,11 @@
-"""Connects the proxy to the two direct signs that the agent is full, and exports them as metrics.
+"""Collects two signs that the agent cannot take more runs, and exports them as metrics for the operator.
 
-`refusals.py` finds the concurrency above which the agent refuses runs, and `probes.py` counts slow readiness probes.
+The inbound proxy reports each run and each readiness probe here. `refusals.py` finds the concurrency above which the
+agent *refuses* runs, by responding at once with 429 or 503. `probes.py` counts the probes that the agent answers
+slowly.
 
 Invariant: a 429 or 503 does not count as the agent's own refusal if a model provider refused any call during the run.
+The gate sees those calls if they pass through its *egress proxy*.
 
 Example: a run starts at 10.0 s, the egress proxy returns a 429 at 10.2 s, and the agent responds with 429 at 10.3 s.
 The agent has probably passed on the provider's response, so this run is no evidence of a limit in the agent.
@@ -37,7 +40,8 @@ class Overload(Collector):
 
     def run_ended(self, ticket: Ticket, status: int | None) -> None:
         """Record the end of a run, with the agent's status code, or None if it did not respond."""
-        # A provider's limit on concurrent calls depends on the load too, but more pods do not raise it.
+        # A provider that limits concurrent calls also refuses only at high load, and so looks like a limit of the
+        # agent. The operator would add pods for such a limit, but more pods do not raise a provider's limit.
         provider_refused = self._work.call_refused_at >= ticket.started_at
         self._refusals.finish(ticket, refused=status in REFUSAL_STATUSES and not provider_refused)
 

@@ -1,9 +1,15 @@
-"""The relays of a gate that has *peers*, which are the gates of the service's other pods.
+"""Transfers requests in a gate that has *peers*, which are the gates of the service's other pods.
+
+Peers share their queues: a gate can forward a run to a peer that has a free worker. They also forward each request of a
+*session*, such as an MCP session, to the pod that has the session's state. A *relay* sends one request to a server and
+streams the response back. The relays here extend those of `relay.py`.
 
 Question: what must a transfer record, so that the gates can route later requests and avoid broken pods?
 
-`MemberRelay` transfers a request to this pod's agent, and `PeerRelay` transfers one to a peer. Both look for *handles*
-in the response to a run. A handle is an ID, such as that of a job or an MCP task, that only the issuing pod knows.
+`MemberRelay` transfers a request to this pod's agent, and `PeerRelay` transfers one to a peer. Both record the outcomes
+of runs as the *health* of the pod that ran them, so that a failing pod does not attract the runs of other pods. Both
+also look for *handles* in the response to a run. A handle is an ID, such as that of a job or an MCP task, that only the
+issuing pod knows.
 
 Invariant: these relays send a request a second time only if it is idempotent and has no body.
 
@@ -62,6 +68,8 @@ class MemberRelay(AgentRelay):
         try:
             return await super().transfer(exchange)
         finally:
+            # A duration is comparable only if the agent responded, and the request did not skip the queue as a quick
+            # one.
             is_full_run = exchange.run is not None and not exchange.run.is_quick
             run_ended(exchange.response.prepared and is_full_run)
 
@@ -78,7 +86,8 @@ class MemberRelay(AgentRelay):
     async def _raise_if_job_is_elsewhere(self, exchange: Exchange) -> None:
         """Raise `JobElsewhereError` if a request that this pod answered with 404 polls the job of a peer.
 
-        Any URL can name a job, so the gate does not ask its peers before the local agent has responded.
+        The gate cannot tell from a URL whether it names a job. Asking the peers first would delay every request, so the
+        gate asks them only after the local agent has responded with 404.
         """
         request = exchange.request
         is_already_routed = exchange.session is not None or self._from_peer
@@ -93,7 +102,10 @@ class MemberRelay(AgentRelay):
         return _with_handle_search(super().reader(exchange, response), self._group, exchange, response, local=True)
 
     def should_rebalance(self, exchange: Exchange) -> bool:
-        """Return whether to close the client's connection. A peer chooses a pod for each request anyway."""
+        """Return whether to close the client's connection, so that its next request can reach a less busy pod.
+
+        If the client is a peer, closing would gain nothing, because a peer chooses a pod for each request.
+        """
         return not self._from_peer and super().should_rebalance(exchange)
 
 
@@ -178,6 +190,7 @@ def _with_handle_search(
     read: Callable[[bytes], None], group: Group, exchange: Exchange, response: ClientResponse, *, local: bool
 ) -> Callable[[bytes], None]:
     """Extend the reader of a run's response, so that it also finds the handles that the agent issues."""
+    # Later requests of a session already reach the right pod by their session ID, so they need no handle.
     is_routed_by_session = exchange.session is not None and exchange.session.kind != SessionType.HANDLE
     if not exchange.is_run or is_routed_by_session:
         return read

@@ -1,9 +1,10 @@
-"""Counts the readiness probes that the agent answers slowly.
+"""Counts the readiness probes that the agent answers slowly. The operator uses them as a sign that a pod is full.
 
 Question: for what share of the time is the agent too busy to begin a new request?
 
-A probe arrives at a random moment and needs almost no work. It is slow if it finds the agent's event loop or all of its
-threads busy. The share of slow probes therefore estimates their utilization.
+The kubelet's probe passes through the gate. It arrives at a random moment and needs almost no work. It is therefore
+slow only if it has to wait, because the agent's event loop or all of its threads are busy. If 3 of 10 probes are slow,
+the agent is that busy for about 30% of the time.
 
 Invariant: the gate counts no probe before one has succeeded, because it needs a fast probe for comparison.
 
@@ -66,7 +67,7 @@ class Probes:
         if not self._success_seconds or not self._is_serving():
             return
         self._probes_total.inc()
-        # A probe that ends sooner without a response has met a closed port.
+        # A probe without a response has either timed out or found the port closed. Only a timeout shows a busy agent.
         timed_out = status is None and seconds >= _MIN_TIMEOUT_SECONDS
         slow_above_seconds = SLOW_FACTOR * min(self._success_seconds) + SLOW_MARGIN_SECONDS
         if timed_out or seconds > slow_above_seconds:

@@ -7,6 +7,13 @@ deliver results, and for jobs that continue after their response. It must not wa
 open for ever. This module tells these apart by the conventions of MCP, A2A, LangGraph, Gradio and Socket.IO, and
 reports its findings to `work.tracker.Work`.
 
+Terms:
+
+- A *job* is work that the agent continues after its response, for example after a 202 with an ID that clients poll.
+- A *heartbeat* is a message that only keeps a connection open. It is no sign of work.
+- A *subscription* is a GraphQL response that stays open for later results. The gate treats it like a WebSocket.
+- MCP (Model Context Protocol) and A2A (Agent2Agent) are JSON-RPC protocols. Their word for a job is *task*.
+
 Invariant: `Progress` only reads the bytes that pass. It never changes or delays them.
 
 Example: a GET request opens an event stream. An event arrives at 10 s, and only heartbeats after that. `pending`
@@ -126,8 +133,12 @@ class Progress:
         """The session whose results this GET request receives."""
 
     def pending(self) -> int:
-        """Return the number of results that the client is waiting for, not counting a run that has a worker."""
+        """Return the number of results that the client is waiting for. A drain waits until this is 0.
+
+        A run that holds a worker counts as 0, because the drain already waits for all workers.
+        """
         now = self._work.clock()
+        # A WebSocket or a subscription is work for a short time after a message, or while a reply is expected.
         if (activity := self._socket_activity) is not None:
             has_worker = self._is_run and activity.is_active
             return not has_worker and now < busy_until(activity)
@@ -135,8 +146,9 @@ class Progress:
             return 0
         if self._streamed_session is not None:
             return self._streamed_session.session.unanswered
-        if not self._is_stream:
+        if not self._is_stream:  # an ordinary request, such as a download, is work until it ends
             return 1
+        # Any other stream is work if its protocol promises a result, or if it has recently carried an event.
         return self._awaits_result or now < self._last_event_at + QUIET_SECONDS
 
     def close(self) -> None:
@@ -217,17 +229,17 @@ class Progress:
         if self._messages and not self._is_a2a:  # the result of an MCP call can be a task that continues
             self._jobs_in_events = jobs.jobs_in(event.data) or self._jobs_in_events
         if self._streamed_session is not None:
-            if (response := response_in(event)) is not None:
+            if (response := response_in(event)) is not None:  # a result for one of the MCP session's POST requests
                 self._streamed_session.session.answered(response.id)
-        elif event.name == b"endpoint" and not self._is_run:
+        elif event.name == b"endpoint" and not self._is_run:  # the first event of an MCP session over HTTP+SSE
             self._open_sse_session(message_url=event.data.decode("latin-1"))
-        elif self._is_a2a:
+        elif self._is_a2a:  # the latest state of the task says whether more is to come
             if (is_unfinished := jobs.task_is_unfinished(event.data)) is not None:
                 self._awaits_result = is_unfinished
         elif self._is_run:
             if self._awaits_result and response_in(event) is not None:
                 self._awaits_result = False
-        elif not event.is_heartbeat:
+        elif not event.is_heartbeat:  # a stream of an unknown protocol
             self._last_event_at = self._work.clock()
 
     def _open_sse_session(self, message_url: str) -> None:
@@ -235,7 +247,8 @@ class Progress:
         key = session_key(message_url)
         session = SseSession()
         self._streamed_session = _StreamedSession(key, session)
-        # If the gate listed the session of another pod, it would no longer forward the session's messages to that pod.
+        # The table says which sessions belong to this pod. If a stream that another pod serves were in it, the gate
+        # would send the session's messages to the local agent, which does not know the session.
         if self._is_from_local_agent:
             self._sse_sessions[key] = session
 
@@ -276,11 +289,17 @@ class Progress:
             self._work.run_completed(self._work.clock() - sent_at)
 
     def client_left(self) -> None:
-        """Record that the client disconnected before the response ended."""
+        """Record that the client disconnected before the response ended, and whether the agent may still be working.
+
+        Example: a client leaves an A2A stream whose task is unfinished. The agent continues the task, so the run counts
+        as abandoned, and a drain waits for it for some time. If the client leaves an ordinary stream of tokens, the
+        agent stops, and the run counts as completed.
+        """
         if not self._is_run or self._sent_at is None or self._socket_activity is not None:
             return
         has_responded = bool(self._status)
-        # A server stops an ordinary stream when it cannot write. Older MCP, A2A and LangGraph continue by design.
+        # A server stops an ordinary stream when it can no longer write to it. But A2A, LangGraph and older versions of
+        # MCP continue a run without its client.
         may_continue = self._awaits_result or _LANGGRAPH_RUN_PATH.search(self._path) is not None
         left_before_result = not has_responded or (may_continue and self._final_status() < 400)
         if not left_before_result:

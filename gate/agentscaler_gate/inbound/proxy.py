@@ -9,6 +9,16 @@ Each request takes these steps:
 3. A `Relay` sends the request to the agent, and streams the response to the client.
 4. The proxy records the outcome of a run, and releases its worker.
 
+Terms:
+
+- The *route* of a run is its path without the IDs in it.
+- A *kind* is a group of similar requests, by their route and by features of their query, headers and body. If the
+  requests of a kind end quickly, as logins do, they are *quick requests* and may skip the queue.
+- A *session* is a series of requests that must reach the same pod, such as those with one `Mcp-Session-Id`.
+- A *peer* is the gate of another pod of the service. It can take over a queued run.
+- A *subscription* is a GraphQL response that stays open for later results. Like a WebSocket, it *can idle*: it holds a
+  worker only while messages flow.
+
 Invariant: a run releases its worker however it ends, and its outcome is recorded before that. If a client disconnects,
 the server cancels the task of its request, so every `await` in this module can raise `CancelledError`.
 
@@ -67,8 +77,8 @@ class InboundProxy:
         nested: The detector of deadlocks between nested runs.
         on_success: Called with the route and the start time of each run that has succeeded.
         timeout_seconds: The longest time that the agent may take for a run, or None for no limit.
-        ignored_paths: Paths whose requests do not count as use of the agent, and so do not keep it from sleeping.
-        caller_header: The request header that identifies a client for the fair queue.
+        ignored_paths: Paths whose requests do not count as use of the agent, and so do not prevent scaling to zero.
+        caller_header: The request header that identifies a client, so that the queue can share workers among clients.
     """
 
     def __init__(
@@ -121,8 +131,9 @@ class InboundProxy:
         progress = Progress(self._work, self._sessions.streams, request.raw_path, exchange.close)
         exchange.progress = progress
         counts_as_use = False
-        # Monitoring is not work. Otherwise an idle pod would count as busy whenever a scrape of the gate coincides with
-        # a probe, a health check or a scrape of the agent. With equal periods, that can be every time.
+        # An open request normally counts as work, and the gate's metrics then report the pod as busy. Probes, health
+        # checks and scrapes must not count. If one of them had the same period as the scrape of the gate, it could be
+        # open at every scrape, and an idle pod would always look busy.
         if not self._quiet_requests.is_monitoring(request.method, request.path, request.headers):
             self._work.opened(progress)
         try:
@@ -178,7 +189,17 @@ class InboundProxy:
             return self.close_if_draining(await relay.transfer(exchange))
 
     async def run(self, exchange: Exchange, relay: AgentRelay, admission: Admission = ORDINARY) -> web.StreamResponse:
-        """Wait for a worker, and let the agent execute a run.
+        """Wait for a worker, let the agent execute a run, and record its outcome.
+
+        Example: a run waits for 3 s, and the agent then streams its response for 10 s. The client gets the header
+        `X-Queue-Wait-Seconds: 3.000`, and the worker is free again at 13 s. If the queue is full, the client gets 503
+        instead. If the client disconnects at 5 s, before the response has begun, the run counts as failed, and the
+        worker is free at once.
+
+        Args:
+            exchange: The request, which `receive` has classified as a run.
+            relay: Transfers the request to the agent.
+            admission: The terms on which the run waits, such as whether it may move to a peer.
 
         Raises:
             HandedOverError: `admission` allowed the run to move, and a peer has reserved a worker for it.
@@ -205,13 +226,17 @@ class InboundProxy:
                 except asyncio.CancelledError:
                     if not response.prepared:
                         raise
-                    # This is not a failure in itself: many clients close a stream at its last event, before the agent.
+                    # The client disconnected after the response had begun. That is not a failure in itself: many
+                    # clients close a stream at its last event, before the agent does.
                     return Written(status=response.status)
                 finally:
                     status = self._record_outcome(exchange, run, relay, result)
+                # A late 429 means that the run waited inside the agent and was then turned away. Its duration is not
+                # that of a served run, so it must not count as a run that was fast enough.
                 if status == 429 and time.monotonic() - admitted_at >= REFUSAL_SECONDS:
-                    run.abandon()  # it waited inside the agent in vain, so it must not count as a fast run
-                # A success can show that the route needs no model provider. A quick request cannot show that.
+                    run.abandon()
+                # While a model provider fails, the gate keeps runs in the queue. A run that succeeds anyway can show
+                # that its route does not need that provider. A quick request says nothing about the route's runs.
                 if status in range(200, 300) and not run.is_quick and not run.abandoned:
                     self._on_success(exchange.route, admitted_at)
                 return self.close_if_draining(result)
@@ -245,8 +270,9 @@ class InboundProxy:
 
     def _watch_for_slow_upload(self, exchange: Exchange, admission: Admission) -> None:
         """Let a run whose body is still arriving give up its worker if the client is slow."""
-        # The agent may count the upload as a run. Without room for an extra run, it could then refuse the run that
-        # takes over the worker.
+        # A slow upload stays open in the agent while another run uses its worker, so the agent sees one request more
+        # than the limit. If the operator allows no runs above the limit, the agent might refuse that request, so the
+        # upload keeps its worker.
         has_room = self._runtime.settings.workers.max_extra_runs > 0
         if has_room and exchange.timed is not None and not exchange.request.content.is_eof():
             upload = Upload(self._runtime.limiter, admission, exchange.timed)
@@ -266,8 +292,9 @@ class InboundProxy:
             succeeded = status is not None and status < 400
             self._nested.ended(tracked, succeeded=succeeded, refused=status in REFUSAL_STATUSES)
 
-        # A timed request is not a run all the time. One that passed the queue as quick becomes a run if it takes too
-        # long, and a slow upload stops being one. The limiter reports these changes through `on_run`.
+        # The deadlock detector must know which requests hold a worker, and that can change during the transfer. A quick
+        # request gets a worker if it takes too long, and a slow upload gives up its worker. The limiter reports these
+        # changes through `on_run`.
         timed = exchange.timed
         if timed is None or timed.phase is Phase.RUNNING:
             report_to_deadlock_detector(is_run=True)
@@ -314,8 +341,10 @@ class InboundProxy:
         if exchange.progress.abandoned:
             run.abandon()
         elif exchange.timed is not None and exchange.response.prepared:
-            # With a status, the limiter may learn that the kind is quick. For a connection, quick means that it soon
-            # falls idle. One that closes early, such as a health check, has not shown that, so only a refusal counts.
+            # The limiter learns from a request's duration whether its kind is quick, but only if it gets a status here.
+            # A kind of WebSocket is quick if its connections soon fall idle, which the relay reports. A connection that
+            # merely closes early, as a health check does, has not shown that. Its end is therefore reported only if the
+            # agent refused it.
             is_informative = not exchange.can_idle or status in REFUSAL_STATUSES
             if is_informative:
                 exchange.timed.status = status

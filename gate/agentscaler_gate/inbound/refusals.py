@@ -1,25 +1,29 @@
 """Finds the concurrency above which the agent refuses runs. No I/O.
 
-Question: does the agent have a limit of its own on concurrent runs, and what is it?
+Some agents have a limit of their own on concurrent runs. If the gate has more workers than that, the excess runs fail
+instead of waiting in the queue. The gate therefore exports the limit, and the operator uses it as a ceiling.
 
-A *refusal* is a prompt response of 429 or 503. A quota, a rate limit and an outage also cause refusals, and more pods
-do not help against them. With those causes, the agent refuses a run at some load, and serves another at the same or a
-higher load. With a concurrency limit, it does not.
+Question: does the agent have such a limit, and what is it?
 
-The *load* is the number of runs that the agent is serving. It leaves out the runs that the agent is about to refuse,
-because a burst or a retrying client adds many of those. The gate therefore evaluates the start of a run only when it
-knows whether the run was refused, which takes at most `REFUSAL_SECONDS`.
+A *refusal* is a response of 429 or 503 within 2 s. A quota, a rate limit and an outage also cause refusals, and more
+pods do not help against them. With those causes, the agent refuses a run at some load, and serves another at the same
+or a higher load. With a concurrency limit, it does not.
 
-The first refusal suggests a limit: the load at that moment. Later refusals at that load earn the limit *credit*. A run
-that is served above it, or refused below it, is a *counterexample* and costs credit.
+The *load* is the number of runs that this pod's agent is serving. It leaves out the runs that the agent is about to
+refuse, because a burst or a retrying client adds many of those. The gate therefore evaluates the start of a run only
+when it knows whether the run was refused, which takes at most 2 s.
+
+A *search* tests one supposed limit at a time. The first refusal suggests the limit: the load at that moment. The pod is
+*full* at that load. Each refusal by a full pod earns the limit one point of *credit*, if a run has ended since the
+previous one. A run that is served above the limit, or refused below it, is a *counterexample* and costs three points.
 
 Invariant: the gate reports a limit only after it has earned enough credit, and chance cannot explain why the refusals
-fall on a full pod. A limit whose credit falls below zero is dropped.
+fall on a full pod. A limit whose credit falls below zero is *disproved*, and the next refusal suggests a new one.
 
 Example: an agent serves 10 runs and refuses the 11th. Each time that a run ends, it serves one new run and refuses the
-next. A limit of 10 needs 3.58 credits, which the fourth refusal provides. After the fifth, the agent has served 14 runs
-below the limit. The chance that 5 random refusals among 19 runs hit exactly those that met a full pod is 1 in 11,628.
-That is less than 1 in 10,000, so the gate reports 10.
+next. A limit of 10 needs 3.5 + 8 / 10^2 = 3.58 credits, which the fourth refusal provides. After the fifth, the agent
+has served 14 runs below the limit. The chance that 5 random refusals among 19 runs hit exactly those that met a full
+pod is 1 in 11,628. That is less than 1 in 10,000, so the gate reports 10.
 """
 
 from __future__ import annotations
@@ -50,7 +54,12 @@ _TIME_SCALES: Final = (
     _TimeScale(brief_seconds=0.15, race_seconds=0.02),
     _TimeScale(brief_seconds=REFUSAL_SECONDS, race_seconds=0.2),
 )
-"""Brief requests may or may not count toward the agent's limit, so there is one search for each meaning of *brief*."""
+"""The assumptions of three searches that run side by side. The first one that has confirmed a limit decides.
+
+An agent may answer some requests, such as cache hits, without counting them toward its limit. They would look like
+counterexamples. The gate does not know how long such requests take, so each search ignores those below another
+duration.
+"""
 _MIN_CREDIT: Final = 3.5
 """The credit that every limit needs, which takes four refusals. More would be safer, but each refusal fails a run."""
 _SMALL_LIMIT_CREDIT: Final = 8.0
@@ -61,7 +70,7 @@ A rate limit resembles a small concurrency limit, because it too refuses a run j
 _COUNTEREXAMPLE_PENALTY: Final = 3.0
 """The credit that one counterexample costs. A limit therefore survives rare races, but not regular exceptions."""
 _MIN_SURPRISE: Final = math.log(1e4)
-"""Random refusals must have a chance of less than 1 in 10,000 to favor a full pod as much as the observed ones."""
+"""The least `surprise` that confirms a limit. It stands for a chance of 1 in 10,000 that the pattern is random."""
 _DISPROOF_DECAY_SECONDS: Final = 3600.0
 """The time constant with which a search forgets its disproved limits, so that an outage does not count for ever."""
 
@@ -95,7 +104,13 @@ class _SupposedLimit:
 
     @property
     def surprise(self) -> float:
-        """Minus the logarithm of the chance that random refusals give these four counts, as in Fisher's exact test."""
+        """How unlikely it is that the refusals fall on a full pod by chance, as minus the logarithm of that chance.
+
+        Suppose that refusals did not depend on the load. Every choice of the refused runs among all runs would then be
+        equally likely. The chance is the share of those choices that give the four observed counts, as in Fisher's
+        exact test. For example, there are 11,628 ways to choose 5 of 19 runs, and only one of them picks exactly the 5
+        runs that met a full pod. The surprise is then ln(11,628) = 9.4.
+        """
         refusals_favor_full_pod = (
             self.refused_when_full * self.served_below_limit > self.refused_below_limit * self.served_when_full
         )
@@ -137,7 +152,11 @@ class _Search:
     _disproved_at: float = -math.inf
 
     def advance(self, now: float) -> None:
-        """Compare each new run with the limit, once it has been served for longer than a race can explain."""
+        """Move on to the time `now`, and check whether the runs that started meanwhile were served above the limit.
+
+        A run is checked only `race_seconds` after its start. The agent may already have finished another run whose end
+        the gate has not seen yet, and the load would then seem one too high.
+        """
         while self._unjudged_starts and self._unjudged_starts[0] + self.race_seconds <= now:
             self._unjudged_starts.popleft()
             if (limit := self.limit) is not None:
@@ -172,7 +191,11 @@ class _Search:
             self._loads_refused_in_epoch.clear()
 
     def _judge_refusal(self, run: Ticket, now: float) -> None:
-        """Let a refusal suggest a limit, support the current one, or count against it."""
+        """Let a refusal suggest a limit, support the current one, or count against it.
+
+        Example: the supposed limit is 10, with 2 credits. A refusal at a load of 10 raises the credit to 3. A refusal
+        at a load of 6 instead lowers it to -1. That disproves the limit, and 6 becomes the new supposed limit.
+        """
         load = self._load
         limit = self.limit
         if limit is not None and load < limit.runs:
@@ -193,7 +216,11 @@ class _Search:
             self._support(self.limit, now, earns_credit=is_first_in_epoch)
 
     def _raced_with_ending_runs(self, refused_run: Ticket) -> bool:
-        """Return whether the agent may have been full, because it still counted runs that had just ended."""
+        """Return whether the agent may have been full, because it still counted runs that had just ended.
+
+        For example, the limit is 10 and the load is 8. If the last 2 runs ended no earlier than `race_seconds` before
+        the refused run started, the agent may still have counted 10. The refusal then proves nothing.
+        """
         runs_short_of_full = 1 if self.limit is None else max(self.limit.runs - self._load, 0)
         if not 0 < runs_short_of_full <= len(self._recent_ends):
             return False
@@ -206,7 +233,8 @@ class _Search:
         # Each disproved limit makes the test stricter, because one of many attempts would succeed by chance.
         strictness = 1 + math.log1p(self._disproofs_at(now))
         required_credit = strictness * (_MIN_CREDIT + _SMALL_LIMIT_CREDIT / limit.runs**2)
-        # The cap lets a few counterexamples drop even an old limit, when the agent's configuration has changed.
+        # Without a cap, an old limit would collect so much credit that it would outlast a change of the agent's
+        # configuration. With the cap, a few counterexamples disprove it.
         limit.credit = min(limit.credit + earns_credit, required_credit + _COUNTEREXAMPLE_PENALTY)
         if limit.credit >= required_credit and limit.surprise >= strictness * _MIN_SURPRISE:
             limit.confirmed = True

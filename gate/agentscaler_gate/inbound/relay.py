@@ -1,9 +1,13 @@
-"""Transfers one request to a server, and its response to the client.
+"""Transfers one request to a server, and its response to the client. `proxy.py` has decided that it may go.
 
 Question: what does the client receive, whatever the server and the client do in between?
 
 The *server* is this pod's agent or the gate of another pod. `Relay` has the steps that are the same for both, and
 `AgentRelay` adds those for the agent.
+
+A WebSocket can stay open for hours, and so can a *subscription*, which is a GraphQL response that waits for later
+results. The relay therefore counts each period in which messages flow as one run, and frees the worker in between. A
+*kind* is a group of similar requests, for which the gate remembers how they usually behave.
 
 Invariant: the gate reports a broken transfer. If the server fails before its response headers, the client gets an error
 status. If it fails after them, the gate aborts the connection, so that the client cannot take a part for the whole.
@@ -110,8 +114,9 @@ class Relay(ABC):
         examine_chunk = self.reader(exchange, upstream)
         response.set_status(upstream.status, upstream.reason)
         response.headers.extend(end_to_end(upstream.headers))
-        # The gate must decide this before it sends the headers. A close that they did not announce would race with the
-        # client's next request.
+        # During a drain, or if this pod is busy, the client should reconnect to another pod. The response headers must
+        # announce that with `Connection: close`. Otherwise the client could send its next request just as the gate
+        # closes the connection, and that request would fail.
         if not self._runtime.ready or self.should_rebalance(exchange):
             response.force_close()
         is_subscription = exchange.can_idle and exchange.run is not None and upstream.status == 200
@@ -178,13 +183,17 @@ class Relay(ABC):
 
         The first period uses the worker for which the request has waited. Each later one takes a worker without
         waiting, because heartbeats and cancellations would be stuck behind a queued message on the same connection.
+
+        Example: a chat opens a WebSocket, asks a question, and receives tokens for 10 s. When the connection has fallen
+        idle, the first run ends and its worker is free. A second question, five minutes later, begins a second run at
+        once, even if all workers are busy.
         """
         timed = exchange.timed
         waited_seconds = 0.0 if timed is None else await _wait_for_first_token(activity, timed.kind)
         await activity.wait_idle()
         if timed is not None:
             timed.started_at += waited_seconds  # the gate's own wait is not part of the run's duration
-            timed.status = 101
+            timed.status = 101  # with a status, the duration counts toward whether this kind is quick
         await exchange.worker.aclose()
         while True:
             await activity.wait_active()
@@ -196,7 +205,11 @@ class Relay(ABC):
 
 
 async def _wait_for_first_token(activity: MessageActivity, kind: Kind) -> float:
-    """Give a new connection time for its first token, unless its kind usually falls idle at once.
+    """Keep the worker of a new connection while the agent may still be preparing its first token.
+
+    A silent new connection is either a chat whose model is thinking, or a connection that is simply idle. The gate
+    waits for `THINKING_SECONDS` to find out. It skips the wait for a *quick* kind, whose connections have usually
+    fallen idle at once.
 
     Return the seconds by which this wait has prolonged the run.
     """
@@ -204,7 +217,9 @@ async def _wait_for_first_token(activity: MessageActivity, kind: Kind) -> float:
     if not isinstance(activity, SocketActivity):  # a subscription
         await asyncio.sleep(seconds)
         return seconds
-    if kind.replies_late:  # the opening message then gets the full time for a reply, like any other message
+    # On this kind of WebSocket, the agent is known to reply late to the first message. That message then keeps the
+    # connection active until its reply is due, like any later message, so no further wait is needed.
+    if kind.replies_late:
         return 0.0
     return await activity.outwait_opening(seconds, kind.replied_late)
 

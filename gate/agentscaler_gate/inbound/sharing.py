@@ -1,5 +1,9 @@
 """The inbound proxy of a gate that has *peers*, which are the gates of the service's other pods.
 
+A Kubernetes Service picks a pod for each connection without knowing its load or its state. The gates correct that by
+forwarding requests to each other. A *session* is a series of requests, such as those with one `Mcp-Session-Id`, whose
+state is in one pod. That pod *owns* the session.
+
 Question: which pod serves this request?
 
 1. A request that a peer has forwarded stays in this pod.
@@ -63,8 +67,8 @@ class SharingProxy:
         if not is_from_peer:
             return await self._local.receive(request, self._route_client_request)
         forwarded = Forwarded.read(request.headers)
-        # A request with a ticket has a reserved worker, so it is a run. This gate's own rules could disagree, because
-        # two gates can have different settings during a rollout.
+        # A ticket names the worker that this gate has reserved for a peer's run. Such a request must be treated as a
+        # run even if this gate's own rules disagree, which can happen during a rollout that changes those rules.
         has_ticket = bool(forwarded.ticket)
         return await self._local.receive(request, partial(self._serve_after_routing, forwarded), known_run=has_ticket)
 
@@ -77,7 +81,7 @@ class SharingProxy:
             self._group.affinity.note_request(request.headers, request.raw_path, exchange.body.prefix)
         try:
             while peer := await self._group.destination(exchange.session, messages):
-                # The peer decides when its WebSocket is a run. Here it is an open connection like any other.
+                # A forwarded WebSocket holds a worker at the peer, not here. This gate tracks it as a plain connection.
                 exchange.progress.classified(messages, is_run=exchange.is_run and not exchange.can_idle)
                 with suppress(NotSentError):  # the peer now counts as unreachable, so the loop will not retry it
                     return await self._forward(exchange, peer, Forwarded(time.monotonic() - arrived_at))
@@ -95,7 +99,8 @@ class SharingProxy:
                 relay = self._client_relay if forwarded is None else self._peer_request_relay
                 return await self._pass_at_once(exchange, relay)
             if exchange.session is not None and self._group.obligations.refuses_sessions:
-                # Peers keep sending the runs of this pod's sessions, so the drain would otherwise never end.
+                # This pod drains, and the time for its sessions is up. Peers would keep sending it the runs of those
+                # sessions, so the drain would never end unless it rejects them.
                 self._runtime.metrics.rejected.labels(RejectReason.DRAINING.value).inc()
                 return rejection(RejectedError(RejectReason.DRAINING, 1))
             if forwarded is None:
@@ -116,11 +121,21 @@ class SharingProxy:
                 return refusal(503, "The request was not forwarded because its job's pod is not responding.", 5)
 
     async def _run_here_or_at_peer(self, exchange: Exchange) -> web.StreamResponse:
-        """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits."""
+        """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits.
+
+        Each iteration of the loop is one attempt. Without a grant, the run waits in the local queue, until it either
+        gets a local worker or is *handed over*, which means that a peer has granted one. With a grant, the gate
+        forwards the run.
+
+        Example: a run arrives at 0 s and is queued. At 2 s, peer B grants a worker, but the connection to B fails. The
+        run returns to the queue with its 2 s of waiting, so newer runs do not overtake it. At 3 s it gets a local
+        worker.
+        """
         group = self._group
         request = exchange.request
         arrived_at = time.monotonic()
-        # A session belongs to this pod. A WebSocket or a subscription would occupy two gates for as long as it is open.
+        # Two sorts of runs never move. A run of a session needs this pod's state. A WebSocket or a GraphQL subscription
+        # (`can_idle`) would occupy two gates for as long as it is open.
         stays_here = exchange.session is not None or exchange.can_idle
         movable = not stays_here and group.affinity.may_move(request.headers, request.raw_path, exchange.messages)
         grant: Grant | None = None
@@ -134,8 +149,8 @@ class SharingProxy:
         admission = Admission(movable=movable, on_hand_over=remember_grant)
         kind = None if exchange.timed is None else exchange.timed.kind
         try:
-            # A peer can be the better pod even if a worker is free here. The run holds that worker during the search,
-            # and uses it if no peer accepts.
+            # A peer can be the better pod even if a worker is free here, for example because it has fewer runs. The run
+            # holds the local worker while the gate asks its peers, and uses that worker if no peer accepts.
             may_move_early = movable and group.affinity.may_move_early(kind)
             if may_move_early and group.early_offers.hold_worker(exchange.client):
                 grant = await group.early_offers.search(exchange.client, exchange.route)
@@ -148,15 +163,17 @@ class SharingProxy:
                 assert grant is not None  # from the early search, or from `remember_grant`
                 with suppress(NotSentError):
                     forwarded = Forwarded(time.monotonic() - arrived_at, grant.ticket)
-                    # The scout is the pod that tries a higher concurrency. A run goes there even if this pod is not
-                    # busy, so the client need not reconnect.
+                    # A run normally moves because this pod is busy, and `rebalance` then makes the client reconnect to
+                    # another pod. The exception is the *scout*, the one pod on which the operator tries out more
+                    # concurrent runs. Runs go there even if this pod is not busy, so the client can stay.
                     return await self._forward(exchange, grant.peer, forwarded, rebalance=not grant.to_scout)
                 # The run has not reached the peer, and returns to its place in this pod's queue.
                 grant = None
                 waited_seconds = time.monotonic() - arrived_at
                 admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, returning=True)
         finally:
-            # A run that moves has already waited, so its client may give up before the peer has used the grant.
+            # If the client has disconnected before the peer responded, the peer may not have used the grant. Release
+            # it, so that the peer's worker does not stay reserved.
             if grant is not None and not exchange.response.prepared:
                 group.offers.release(grant)
 

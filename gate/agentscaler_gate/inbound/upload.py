@@ -1,12 +1,16 @@
 """Lends the worker of a slow upload to other runs.
 
+A run gets its worker before its body has arrived. A few clients that upload files over slow links could therefore hold
+all workers, while the agent has nothing to do.
+
 Question: is the agent working on this request, or only waiting for the client to send the body?
 
 If the client is slow, the request gives up its worker, and its body keeps flowing to the agent. The gate holds back
-only the last chunk, until the request has a worker again or may pass as a quick request.
+only the last chunk, until the request has a worker again. If similar requests are known to end quickly, the request may
+instead continue without a worker, as a *quick request*.
 
-Invariant: the agent gets the complete body only after that second admission, so its work stays within the limit. The
-one exception is an agent that responds before the body is complete, because it is then already working.
+Invariant: the agent gets the complete body only after that second admission, so its work stays within the worker limit.
+The one exception is an agent that responds before the body is complete, because it is then already working.
 
 Example: a client takes 60 s to upload a file. After 0.5 s of waiting for the client, the request releases its worker.
 At 60 s it waits for the next free worker, and the agent then gets the last chunk.
@@ -50,7 +54,8 @@ class Upload:
         if timeout is None or deadline is None:
             await turn
             return
-        # The timeout limits the agent's time, so it pauses during the wait.
+        # The run's timeout limits the time that the agent takes. A wait for a worker is not the agent's time, so the
+        # timeout pauses. For example, a run with 20 s left still has 20 s after it has waited for a minute.
         loop = asyncio.get_running_loop()
         remaining_seconds = deadline - loop.time()
         timeout.reschedule(None)
