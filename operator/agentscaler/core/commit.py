@@ -1,10 +1,12 @@
-"""The state after a decision, given how much of it was applied.
+"""What does the operator remember if it could not apply the replica count that it decided?
 
-`decide` returns the state for the case that its replica count is applied. The controller reports any other case here,
-so that it need not know which parts of the state a replica change affects.
+The *controller state* is what the operator remembers about a service from one decision to the next. `decide` returns a
+state which assumes that the new replica count will be written to Kubernetes. That write can fail, and the operator can
+crash before it. This module corrects the state for both cases.
 
-Example: a decision scales from 5 to 3 replicas, but the write fails. The next state keeps what the decision has
-learned. It does not count the change against the rate policies or the budget of interrupted runs.
+Example: a decision scales from 5 to 3 replicas, but the write fails. The next state keeps what the decision has learned
+from the metrics. It forgets the scale-in, which would otherwise count against two allowances: the rate limits of
+`behavior`, and the number of runs that scale-ins may interrupt (`cut_budget_runs`).
 """
 
 from __future__ import annotations
@@ -35,8 +37,10 @@ def commit(before: ControllerState, decision: Decision, replicas: int) -> Contro
 def announce(before: ControllerState, decision: Decision) -> ControllerState:
     """Return the state to store before a replica change, which is safe whether or not the change follows.
 
-    The operator may crash between storing this state and writing the count. The change therefore already counts against
-    the rate policies, but a request in `spec.replicas` stays open, so that the next operator still applies it.
+    The operator may crash after it has stored this state, and the next operator cannot tell whether the count was
+    written. The state therefore errs on the safe side in two ways. The change already counts against the rate limits of
+    `behavior`, so that they are not exceeded. An edit of `spec.replicas` does not count as processed yet, so that the
+    next operator still applies that edit.
     """
     return replace(
         decision.state, manual_replicas=before.manual_replicas, pending_replica_request=before.pending_replica_request

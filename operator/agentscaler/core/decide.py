@@ -3,17 +3,30 @@
     workers  = the most runs that fit into a pod's memory, up to the concurrency at which the pod only gets slower
     replicas = the load expected when a new pod is ready, plus headroom, divided by the runs that a pod can serve
 
-The `estimators` turn signals into load, memory use and capacity. `sizing` computes each setting from them, and
-`constraints` bounds the results. The cache gets the memory that runs do not need, and the circuit breaker follows the
-provider's health. `explanation` turns the result into conditions and a summary.
+`decide` is the entry point of the core. The operator calls it for each AgentDeployment, by default every 15 seconds.
+The `estimators` learn the load, the memory use and the capacity of a pod from the metrics. `sizing` computes each
+setting from those estimates, and `constraints` bounds the results. The cache gets the memory that runs do not need, and
+the circuit breaker follows the provider's health. `explanation` turns the result into conditions and a summary.
 
 The order matters: the workers come first, because they determine both the cache's memory and the runs per replica.
 
-Invariants, whatever the signals say:
-- no setting leaves the user's bounds, and zero replicas mean zero;
-- missing data may hold or raise capacity, never lower it; only memory may lower workers and cache in that state;
-- a pause, a mode or a conflict applies to every setting that it names;
-- the same inputs give the same decision, bit for bit.
+Invariants, whatever the metrics say:
+
+- No setting leaves the user's bounds. A service that the user has scaled to zero stays at zero.
+- While metrics are missing, capacity may stay or rise, but does not fall. The exception is a lack of memory, which may
+  still lower the workers and the cache.
+- A pause, a mode or a conflict applies to every setting that it covers.
+- The same inputs give the same decision, bit for bit.
+
+Terms:
+
+- A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
+- The *controller state* is what the operator remembers about a service from one decision to the next.
+- A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
+- The *binding limit* of a setting is the lower or upper bound that has determined its final value.
+- Each setting has a *mode*. In Auto mode, the operator applies the value that it computes. In Recommend mode, it only
+  reports that value. In Off mode, it does not tune the setting.
+- A *conflict* means that another controller, such as an HPA, also writes the replica count.
 """
 
 from __future__ import annotations
@@ -94,7 +107,11 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
 
 
 def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
-    """Turn the proposal into a decision: apply the modes, explain the result, and add the hints for the pods."""
+    """Turn the proposal into a decision: apply the modes, explain the result, and add the hints for the pods.
+
+    *Hints* are values that the pods receive in addition to the four settings, such as `preferred_runs`. `Decision`
+    describes each one.
+    """
     recommended = replace(
         proposal.settings,
         cache=clamp_to_ranges(proposal.settings.cache, ctx.policy.cache),
@@ -137,7 +154,10 @@ def _conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
 def _with_manual_overrides(
     ctx: DecisionContext, proposal: Proposal, recommended: Settings, settings: Settings
 ) -> Proposal:
-    """Put the modes and a conflict in front of the binding limits, which they override."""
+    """Tell the user if a mode or a conflict keeps a setting from following the recommendation.
+
+    A mode or a conflict overrides every limit. It therefore becomes the first of the setting's binding limits.
+    """
     limits = (*manual_overrides(ctx, recommended, settings, proposal.binding_limits), *proposal.binding_limits)
     # Users ask about the replicas most often.
     replicas_first = sorted(limits, key=lambda limit: limit.setting is not SettingName.REPLICAS)
@@ -146,6 +166,7 @@ def _with_manual_overrides(
 
 def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
     """Return whether the count comes from a change of `spec.replicas` or a schedule's maximum, and not from load."""
+    # `current` differs from `live` only in the decision that follows an edit of `spec.replicas`.
     has_spec_changed = ctx.current != ctx.live and not ctx.is_stopped
     return has_spec_changed or any(
         limit.cause is Cause.SCHEDULE and limit.max is not None for limit in proposal.applied_limits
@@ -158,7 +179,11 @@ def _follows_queue_totals(ctx: DecisionContext) -> bool:
 
 
 def _preferred_runs(ctx: DecisionContext, workers: int | None) -> int | None:
-    """Return the concurrency from which a pod offers new runs to its peers, or None if that is its worker count."""
+    """Return the number of runs from which a gate offers new runs to the gates of other pods.
+
+    That is the number of runs that a pod is known or assumed to serve at full speed. The result is None if a pod has no
+    more workers than that, because the gate then offers runs only when all of its workers are busy.
+    """
     trusted = trusted_runs(ctx)
     return trusted if trusted < (workers or 0) else None
 
@@ -187,8 +212,9 @@ def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
 def _open_request(ctx: DecisionContext, replicas: int) -> int | None:
     """Return the user's request for fewer replicas while it is still open, else None.
 
-    The request ends when its count is reached, or when the load adds pods. Only pods with state in memory need one,
-    because the operator removes other pods by itself.
+    The operator never removes pods that keep state in memory by itself. The user can ask for that by lowering
+    `spec.replicas`, but the load may still need the pods. The request is therefore remembered until the service has the
+    requested count, or until the load causes a scale-out.
     """
     requested = ctx.state.pending_replica_request
     if requested is None or not ctx.policy.state_in_memory:

@@ -1,8 +1,19 @@
-"""The first half of a decision: learn from the new observation, before anything is sized.
+"""The first half of a decision: learn from the newest metrics, before any setting is chosen.
 
-`build_context` finds out how much of the load the signals show. It then runs every estimator once, in the order of
-`UPDATES`, and each one updates its part of the controller state. After a restart, `restore` replays the observations
-that Prometheus still has through the same steps.
+`build_context` first finds out whether the metrics show all of the load, a part of it, or none. It then runs every
+estimator once, in the order of `UPDATES`. Each estimator updates its own part of the controller state. After a restart
+of the operator, `restore` runs the same steps on the past metrics that Prometheus still has.
+
+Terms:
+
+- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
+- A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
+- The *controller state* is what the operator remembers about a service from one decision to the next.
+- An *estimator* is a function that learns one fact about the service from its metrics, such as the memory per run.
+- The *metrics window* is the time that latency quantiles and error ratios cover, 2 minutes by default.
+- An *observation* is all signals of one service in one pass.
+- The *transient fields* are the parts of the controller state that are not stored in the status, such as the load of
+  the last minutes. A restart loses them.
 """
 
 from __future__ import annotations
@@ -52,8 +63,8 @@ def build_context(
 ) -> DecisionContext:
     """Return the context of one decision, with the controller state updated from this observation.
 
-    While an object rests, one observation stands for several `passes` since the last update, which all had the same
-    signals.
+    `passes` is normally 1. For an unused service, the operator skips decisions while the metrics stay the same (see
+    `rest`). It then calls this function once for all skipped passes, and `passes` is their number.
     """
     observation = observation.plausible()
     seconds_between_passes = (now - state.decided_at) / passes if state.decided_at else policy.interval_seconds
@@ -65,6 +76,7 @@ def build_context(
         observation=observation,
         state=state,
         now=now,
+        # A rate covers only the last `RATE_SECONDS`, so an observation cannot stand for a longer time than that.
         elapsed=passes * min(max(seconds_between_passes, 0.0), RATE_SECONDS),
         value=observation.values().get,
         knowledge=_knowledge(policy, target, observation, state),
@@ -85,10 +97,13 @@ def build_context(
 def _knowledge(policy: Policy, target: Target, observation: Observation, state: ControllerState) -> Knowledge:
     """Return how much of the load the signals show."""
     if queue.is_only_source(policy, target, observation, state):
+        # The pods take jobs from a message broker and export no runs, so only the broker's queue shows the load.
         return Knowledge.EXTERNAL if queue.has_lower_bound(policy, observation) else Knowledge.UNKNOWN
     if observation.value(SignalName.TARGETS) and observation.value(SignalName.TARGETS_UP) == 0:
+        # Prometheus knows pods to scrape, and none of them answers.
         return Knowledge.DEAD
     if observation.at_least(SignalName.IN_FLIGHT) is None:
+        # Not even a lower bound of the runs in flight is known.
         return Knowledge.UNKNOWN
     if _misses_load_of_some_pods(target, observation) or _lacks_required_signal(policy, observation):
         return Knowledge.PARTIAL
@@ -99,7 +114,8 @@ def _misses_load_of_some_pods(target: Target, observation: Observation) -> bool:
     """Return whether the service may have more load than its pods report."""
     pods_no_longer_ready = sum(pod.was_ready for pod in target.pods)
     if 2 * pods_no_longer_ready >= max(target.replicas, 2):
-        return True  # At least half of the pods have lost their readiness, so the load does not reach them.
+        # At least half of the pods have lost their readiness. They get no new runs, so their metrics miss demand.
+        return True
 
     expected_pods = min(target.ready_replicas, target.replicas)
     reporting_pods = observation.value(SignalName.PODS_REPORTING)
@@ -124,8 +140,9 @@ def _lacks_required_signal(policy: Policy, observation: Observation) -> bool:
 def _after_gap(ctx: DecisionContext, seconds_between_passes: float) -> ControllerState:
     """Return the state adjusted for a long gap between two passes, or for a clock that has moved backwards.
 
-    Nothing is known about the load during a gap. A scale-in therefore waits for a full metrics window, and the current
-    replica count counts as needed, as it does for an HPA without history.
+    The load may have been high during the gap, so the operator must not scale in at once. Clearing `known_since` blocks
+    a scale-in until a full metrics window has passed. In addition, the current replica count is recorded as needed, so
+    that the stabilization window keeps those pods. An HPA does the same when it has no history.
     """
     state = ctx.state
     if seconds_between_passes < 0:
@@ -140,7 +157,10 @@ def _after_gap(ctx: DecisionContext, seconds_between_passes: float) -> Controlle
 
 
 def _without_future_times(state: ControllerState, now: float) -> ControllerState:
-    """Drop or reset the timestamps that may now lie in the future, so that they neither block nor allow anything."""
+    """Drop or reset the stored times after the clock has moved backwards.
+
+    Those times may now lie in the future. A rule that waits for some minutes after such a time would wait far too long.
+    """
     return replace(
         with_transient_fields(state, ControllerState()),
         pod_limit=replace(state.pod_limit, killed_at=min(state.pod_limit.killed_at, now), cut_at=now),
@@ -148,6 +168,7 @@ def _without_future_times(state: ControllerState, now: float) -> ControllerState
         tuned_at=now,
         routing=replace(state.routing, stuck=None),
         misses=(),
+        # A changed `subject` makes the test with more pods start again, without its old times.
         experiment=replace(state.experiment, subject=""),
         partial_since=None,
         upstream_bad_since=None,
@@ -167,6 +188,8 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
         counts_as_known = not ctx.is_load_unknown
 
     should_have_metrics = ctx.target.replicas or ctx.policy.replicas.queue  # A queue has metrics even without pods.
+    # The user's `fallback` applies after several blind observations. Metrics that are expected to be absent do not
+    # count.
     is_blind = ctx.is_load_unknown and should_have_metrics and not sleep.is_unscraped(ctx)
     return replace(
         state,
@@ -178,7 +201,12 @@ def _note_knowledge(ctx: DecisionContext) -> ControllerState:
 
 
 def _learn_capacity(ctx: DecisionContext) -> ControllerState:
-    """Update a pod's capacity. Without cohort counters, assume the concurrency that pods have often served well."""
+    """Update the estimate of how many concurrent runs one pod can serve at full speed.
+
+    The estimate normally comes from the *cohort counters*, with which a gate or a client library records how long runs
+    took at each concurrency. Some pods export no such counters, and the user has not stated their capacity either. The
+    operator then assumes the runs per pod at which the service has met its objectives, if that exceeds the default.
+    """
     capacity = learn_capacity(ctx)
     if ctx.has_unknown_capacity and capacity.has_cohort_counters is not True:
         served_runs = min(earned_runs(ctx.state.served), ctx.policy.workers.usual_max)
@@ -216,8 +244,9 @@ UPDATES: tuple[tuple[str | None, Callable[[DecisionContext], Any]], ...] = (
 )
 """Each estimator, after the field of the controller state that its result replaces.
 
-The order matters, because each step sees the results of the earlier ones. For example, a replica request or the end of
-an outage discards the past load before `measure_work` runs, and the steps after it read `work`.
+The order matters, because each step sees the results of the earlier ones. For example, `track_replica_requests` and
+`note_outage` can discard the recorded load. They must run before `measure_work` records the new load, or they would
+discard that too. The steps that read the load must run after `measure_work`.
 """
 
 
@@ -228,13 +257,21 @@ def restore(
     stored: ControllerState,
     applied: Settings | None = None,
 ) -> ControllerState:
-    """Rebuild the state after a restart, so that scale-in happens no earlier and scale-out no later than without it.
+    """Rebuild the transient fields of the controller state after a restart of the operator.
+
+    Without them, the operator would know nothing about the load before the restart. It could remove pods that a recent
+    burst has needed, or notice a rising load too late. This function therefore replays past observations through
+    `build_context`, and keeps only the transient fields of the result. All other fields come from the stored state. The
+    previous operator has already learned those from the same observations, which must not count twice.
+
+    Example: a burst needed 15 pods one minute before the restart, and the load is low now. The replay puts that burst
+    back into the history of the load. The stabilization window of 3 minutes then keeps the 15 pods, as it would have
+    without the restart.
 
     Args:
         policy: The user's spec, with every default filled in.
         target: The live state of the workload.
-        history: The observations that Prometheus still has, oldest first. Only their load is added to `stored`, which
-            has already learned everything else from them.
+        history: The observations that Prometheus still has, oldest first.
         stored: The state from the object's status.
         applied: The settings in the pods. They take precedence over the status, which may be one decision behind.
     """
@@ -242,9 +279,13 @@ def restore(
     state = stored
     for observation in history:
         ctx = build_context(policy, _target_at(target, observation), observation, state, observation.evaluated_at)
+        # Keep the transient fields from this observation, and discard whatever else the estimators have learned again.
         state = with_transient_fields(stored, ctx.state)
+        # The next observation needs these two times, to see how much time has passed and how long metrics were partial.
         state = replace(state, decided_at=ctx.now, partial_since=ctx.state.partial_since)
-    # As after any gap, the current count counts as needed, and a scale-in waits for a full metrics window.
+    # A restart is treated like any gap between two passes (see `_after_gap`): the current replica count is recorded as
+    # needed, and a scale-in waits for a full metrics window. `recalled_since` notes for how long the replayed metrics
+    # have been complete, so that a scale-out can rely on the five-minute rates at once.
     replica_history = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(
         with_transient_fields(stored, state),
@@ -255,6 +296,10 @@ def restore(
 
 
 def _target_at(target: Target, observation: Observation) -> Target:
-    """Return the target for a past observation. Pods that started later must not count as missing from it."""
+    """Return the workload as it should count for a past observation.
+
+    The service may have had fewer pods at that time. If today's ready pods were compared with the pods that reported
+    metrics then, the observation would seem to be incomplete.
+    """
     reporting_pods = int(observation.value(SignalName.PODS_REPORTING) or 0)
     return replace(target, ready_replicas=min(target.ready_replicas, reporting_pods), pods=())

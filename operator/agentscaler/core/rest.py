@@ -1,12 +1,29 @@
-"""The rest of an unused service, in which each pass repeats the last decision instead of computing it again.
+"""When may the operator skip the decisions for an unused service?
 
-A rest begins only if the service has its fewest pods, its signals have stayed the same for a while, and the decision at
-the end of the rest would be the same as well. It ends with the first pass whose signals differ.
+Computing the same decision for an idle service again and again wastes CPU. During a *rest*, the operator still reads
+the metrics, but repeats its last decision instead of computing a new one. A rest begins only if the service has its
+minimum of pods, its signals have stayed the same for a minute, and the decision at the end of the rest would be the
+same too. The rest ends after 10 minutes, or with the first pass whose signals differ.
 
-Invariant: the controller learns from a rest what it would have learned from the single passes, so later decisions are
-the same as without a rest. The passes had the same signals apart from noise, so one update stands for several of them
-(`DecisionContext.passes`). If it counted as one sample, the memory model would give idle pods less weight, and the next
-burst would get other workers.
+The controller calls `after_decision` after each real decision. In each later pass it asks `may_repeat`, and then calls
+`after_repeat`. Before the next real decision, `state_after` brings the controller state up to date.
+
+Invariant: later decisions are the same as they would be without a rest. The estimators must therefore still learn from
+the skipped passes. Those passes all had the same signals apart from noise, so the estimators run once, and count that
+observation once for each pass (`DecisionContext.passes`).
+
+Example: a rest skips 8 passes. The estimate of a pod's memory then gets the idle memory with the weight of 8 samples.
+With the weight of one, idle pods would count for less in the estimate, and the next burst would get a different number
+of workers.
+
+Terms:
+
+- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
+- A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
+- The *controller state* is what the operator remembers about a service from one decision to the next.
+- An *estimator* is a function that learns one fact about the service from its metrics, such as the memory per run.
+- A *cohort* is a group of runs that started at about the same time. Comparing their durations shows whether fuller pods
+  are slower.
 """
 
 from __future__ import annotations
@@ -35,7 +52,7 @@ CALM_SECONDS: Final = 60.0
 REST_SECONDS: Final = 600.0
 """The longest rest. The decision that follows it updates the status, and may begin the next rest at once."""
 MEMORY_TOLERANCE: Final = 0.01
-"""The share by which memory may move during a rest. It is smaller than a step in the climb of a leak."""
+"""The share by which memory may move during a rest. It is smaller than the growth that leak detection records."""
 _MEMORY: Final = frozenset({SignalName.MEMORY_MAX_BYTES, SignalName.MEMORY_MEAN_BYTES})
 """The signals to which `MEMORY_TOLERANCE` applies."""
 _NOISE: Final = {
@@ -47,7 +64,8 @@ _NOISE: Final = {
 }
 """How far these signals may move during a rest, each in its own unit. They are never constant in an unused service.
 
-Slow probes have no tolerance. Their share in idle pods is the baseline against which a pod later counts as full.
+The rate of slow readiness probes has no tolerance. The operator learns how many probes are slow in an idle pod, and
+later takes a higher share as a sign that the pod is full. A rest must not hide a change in that idle share.
 """
 _SIGNS_OF_USE: Final = (
     SignalName.IN_FLIGHT,
@@ -67,12 +85,12 @@ _SIGNS_OF_USE: Final = (
 
 
 class Pass(NamedTuple):
-    """What sets one pass of a rest apart from the others."""
+    """The two things that differ between the skipped passes of a rest, and that the controller state needs."""
 
     scraped_at: float
-    """When its runs were scraped, in Unix seconds."""
+    """When Prometheus scraped the runs in flight that this pass has read, in Unix seconds."""
     cohort: Cohort | None
-    """It has no runs, but its times decide where the next cohorts begin."""
+    """The cohort that this pass has read. It has no runs, but its start and end decide where later cohorts begin."""
 
 
 @dataclass(frozen=True)
@@ -91,8 +109,9 @@ class Rest:
     state: ControllerState
     """The controller state without the `unlearned` passes."""
     latest: Observation
+    """The signals of the latest pass."""
     passed_at: float
-    """The signals and the time of the latest pass."""
+    """The time of the latest pass."""
     unlearned: tuple[Pass, ...] = ()
     """The passes that `state` has not learned from. They include the latest one, if there are any."""
 
@@ -103,7 +122,10 @@ class Rest:
 
 
 def is_unused(observation: Observation) -> bool:
-    """Return whether no signal shows a run, a job or a provider call. That does not show that there is none."""
+    """Return whether no signal shows a run, a job or a provider call.
+
+    A missing signal shows none either. Before a rest begins, `_is_settled` therefore checks that the load is known.
+    """
     return not any(map(observation.at_least, _SIGNS_OF_USE))
 
 
@@ -125,11 +147,14 @@ def after_decision(
     calm_since = now
     if previous is not None and previous.passed_at <= now and _has_same_signals(previous.observation, observation):
         calm_since = previous.calm_since
+    # This rest ends at once (`until` is now). It only carries `calm_since` to the next decision.
     rest = Rest(policy, target, observation, decision, calm_since, now, decision.state, observation, now)
     if now - calm_since < CALM_SECONDS:
         return rest
     if not _would_last(rest):
-        return None  # The next attempt waits for another calm period, because it costs as much as a decision.
+        # `_would_last` costs as much as a decision. Returning None restarts the calm period, so that the check is not
+        # repeated in every pass.
+        return None
     return replace(rest, until=now + REST_SECONDS)
 
 
@@ -163,12 +188,17 @@ def state_after(rest: Rest) -> ControllerState:
 
 
 def ended(rest: Rest) -> Rest:
-    """Return a rest that allows no further repeat. It still tells the next decision how long it has been calm."""
+    """Return a rest that allows no further repeat. It keeps `calm_since`, so that the next rest can begin at once."""
     return replace(rest, until=rest.decision.state.decided_at)
 
 
 def _ends_period(rest: Rest, now: float) -> bool:
-    """Return whether an estimator begins a new period in this pass. Learning later would shift all of its periods."""
+    """Return whether an estimator's measuring period ends in this pass, so that the estimators have to run now.
+
+    Two estimators measure in periods of a fixed length: leak detection, and the record of the load that pods have
+    served well. Each begins its next period when it runs. If it ran only at the end of the rest, all later periods
+    would begin later than they would without a rest.
+    """
     state = rest.state
     memory = state.climb.window
     served = state.served.period
@@ -178,7 +208,11 @@ def _ends_period(rest: Rest, now: float) -> bool:
 
 
 def _with_earlier_passes(rest: Rest) -> ControllerState:
-    """Return the state with what it keeps of each single pass, for the unlearned passes before the latest one."""
+    """Return the state with an entry for each skipped pass, except for the latest one, which `build_context` adds.
+
+    Most estimators keep only sums, to which one update can add several passes. Two parts of the state depend on the
+    time of each single pass: the cohort that is being gathered, and the list of recent scrapes.
+    """
     state = rest.state
     earlier = rest.unlearned[:-1]
     cohort = state.cohort
@@ -187,7 +221,8 @@ def _with_earlier_passes(rest: Rest) -> ControllerState:
         cohort = cohorts.extended(cohort, each.cohort, span_seconds)
     if rest.decision.work is None:
         return replace(state, cohort=cohort)
-    # The forecast of a first burst compares it with the last scrapes.
+    # The forecast compares a new load with the last few scrapes. A burst that ends the rest must find those scrapes in
+    # the state, so the last entry, which has no load, is copied to the time of each skipped scrape.
     last = state.work[-1]
     times = dict.fromkeys(each.scraped_at for each in earlier if each.scraped_at > last.at)
     return replace(state, cohort=cohort, work=(*state.work, *(replace(last, at=at) for at in times)))
@@ -206,7 +241,12 @@ def _is_settled(policy: Policy, target: Target, decision: Decision) -> bool:
 
 
 def _would_last(rest: Rest) -> bool:
-    """Return whether the decision at the end of a whole rest would be the same. Many rules wait for a time to pass."""
+    """Return whether the decision at the end of a whole rest would be the same as the present one.
+
+    A decision can change although the signals do not, because many rules wait for a time to pass. For example, the
+    circuit breaker is reset after 15 minutes without failures. This function therefore simulates a rest of full length
+    with the same signals, makes the decision that would follow it, and compares the two decisions.
+    """
     interval_seconds = rest.policy.interval_seconds
     repeats = int(REST_SECONDS // interval_seconds) - 1
     seconds = repeats * interval_seconds
@@ -225,6 +265,7 @@ def _effects(decision: Decision) -> tuple[object, ...]:
 
 
 def _has_same_signals(before: Observation, after: Observation) -> bool:
+    """Return whether two observations differ only by noise, and the later one shows no provider call or counted run."""
     if before.problems != after.problems or before.signals.keys() != after.signals.keys():
         return False
     if before.rate_seconds != after.rate_seconds or before.service_buckets != after.service_buckets:

@@ -1,6 +1,12 @@
-"""The bounds that keep a setting away from what the load needs, each with its cause.
+"""Constraints: the part of a decision that can hold a setting above or below what the load needs.
 
-The `guards` yield `limits`, and `causes` has the text for each. `behavior` and `schedules` compute the bounds that the
-user configures, and `ranges` applies those of the cache and the breaker. `replica_requests` tracks the counts that the
-user sets, and `modes` decides whether a recommendation is applied at all.
+For example, the load needs 12 replicas, but the user's maximum is 10. Each such bound has a cause that the user is
+shown.
+
+- `limits` defines a *limit*, which is one lower or upper bound. `causes` has the text for each limit.
+- The `guards` are the functions that inspect the service and yield limits.
+- `behavior` and `schedules` compute the bounds on replicas that the user configures. `ranges` applies the user's bounds
+  for the cache and the circuit breaker.
+- `replica_requests` tracks the replica counts that the user sets directly.
+- `modes` decides whether the operator applies a computed value, or only reports it.
 """

@@ -1,7 +1,9 @@
 """How far may the replica count change now, under the rate limits of `behavior` in autoscaling/v2?
 
-The rules follow the HPA of Kubernetes 1.36 (`horizontal.go`), with two deliberate differences. The HPA computes
-percentages in floating point, so +10 % of 100 is 111 there and 110 here. The HPA also never scales up from zero.
+A user can copy the field `behavior` from an HPA into the spec. Its *policies* each allow a change by some pods or some
+percent within a period. The rules here follow the HPA of Kubernetes 1.36 (`horizontal.go`), with two deliberate
+differences. The HPA computes percentages in floating point, so +10 % of 100 is 111 there and 110 here. The HPA also
+never scales up from zero, whereas this module allows that.
 
 Example: a policy allows 4 more pods in 60 s. The service has 10 pods, of which 3 were added 20 s ago. The period began
 with 7 pods, so the service may now have 11.
@@ -27,7 +29,11 @@ HPA_SCALE_DOWN = ScalingRules(stabilization_window_seconds=300, policies=(Scalin
 
 
 def allowed(current: int, rules: ScalingRules, changes: tuple[Change, ...], now: float, *, up: bool) -> int:
-    """Return the maximum (`up`) or minimum replica count that the policies of one direction allow now."""
+    """Return the maximum (`up`) or minimum replica count that the policies of one direction allow now.
+
+    Each policy gives its own bound, and `select_policy` chooses one of them. The result never forces a change: a
+    maximum is at least `current`, and a minimum at most `current`.
+    """
     if rules.select_policy is SelectPolicy.DISABLED:
         return current
     periods = [(policy, _replicas_at_period_start(current, policy, changes, now)) for policy in rules.policies]

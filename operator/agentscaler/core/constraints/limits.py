@@ -1,4 +1,10 @@
-"""A limit: a lower or upper bound on one setting, with the cause that the user is shown."""
+"""A *limit*: a lower or upper bound on one setting, with the cause that the user is shown.
+
+The operator first computes what the load needs, and then applies the limits in order (see `sizing.proposal`). Because
+each limit has a cause, `agentscaler explain` can say why a setting differs from what the load needs.
+
+Example: `Limit(Cause.MAXIMUM, max=10)` lowers 12 replicas to 10, and the user reads "the maximum is 10".
+"""
 
 from __future__ import annotations
 

@@ -1,7 +1,14 @@
 """Which of the recommended settings does the operator apply?
 
-A setting in Auto mode gets the recommendation. In Recommend and Off mode, it gets the user's value, or else keeps its
-live value. A conflict with another controller likewise overrides the recommended replicas.
+This is the last step of a decision. The *recommendation* is the value that the operator has computed for a setting, and
+the *live* value is the one that is applied now. The user gives each setting a *mode*. A setting in Auto mode gets the
+recommendation. In Recommend and Off mode, it gets the value that the user has stated, or else keeps its live value.
+
+A *conflict* means that another controller, such as an HPA, also writes the replica count. It overrides the recommended
+replicas too.
+
+Example: a service has 5 replicas, and the load needs 8. In Auto mode, it gets 8. In Recommend mode, it keeps 5, and the
+status reports 8.
 
 Invariant: switching a mode to Off under load keeps the capacity that serves the load, unless the user states a value.
 """
@@ -25,7 +32,8 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
     policy = ctx.policy
     live = ctx.live
     if ctx.is_stopped:
-        # Never remove pods that another autoscaler or an older object controls.
+        # The user has scaled the service to zero.
+        # The pods stay if another autoscaler or an older AgentDeployment controls the same workload.
         is_controlled_by_another = ctx.target.conflict and not ctx.target.may_grow
         return live if is_controlled_by_another else replace(live, replicas=0)
 
@@ -47,6 +55,7 @@ def _replicas_to_apply(ctx: DecisionContext, recommended: int) -> int:
     policy = ctx.policy.replicas
     live = ctx.live.replicas
     if policy.mode is not Mode.AUTO:
+        # `manual` is `spec.replicas`. It applies only if the user wrote it, and not if it is a default or a leftover.
         replicas = policy.manual if ctx.state.manual_takes_precedence else live
     elif ctx.is_paused:
         replicas = min(max(live, policy.min), policy.max)
@@ -62,9 +71,13 @@ def _replicas_to_apply(ctx: DecisionContext, recommended: int) -> int:
 
 
 def _must_end_sleep(ctx: DecisionContext) -> bool:
-    """Return whether a sleeping service needs a pod to stay available, because the operator may no longer wake it.
+    """Return whether a sleeping service must get a pod now, because the operator could not start one later.
 
-    This also holds in a conflict, because an HPA is inactive at zero. A zero that another controller wrote is kept.
+    A service *sleeps* if the operator has removed its last pod, and will start one when a request arrives. A pause,
+    another mode or a conflict can take that ability from the operator. Requests would then never be served.
+
+    Another autoscaler is no substitute, because an HPA does nothing while a workload has zero replicas. However, if the
+    other controller has itself removed the last pod, the service stays at zero.
     """
     last_settings = ctx.state.settings
     last_decision_kept_pods = last_settings is not None and last_settings.replicas > 0
@@ -88,7 +101,8 @@ def manual_overrides(
 ) -> Iterator[BindingLimit]:
     """Yield the modes and the conflict that keep the replicas or the workers from following the recommendation.
 
-    They override all limits. So they are also named if one of the `binding_limits` happens to give the same value.
+    A mode or a conflict overrides all other bounds on a setting. The user is therefore told about it even if one of the
+    `binding_limits`, the bounds that have determined the recommendation, happens to give the same value.
     """
     modes = {SettingName.REPLICAS: ctx.policy.replicas.mode, SettingName.WORKERS: ctx.policy.workers.mode}
     for setting, mode in modes.items():

@@ -1,6 +1,11 @@
-"""The user's ranges for the values of the cache and the breaker. No limit overrides them.
+"""Helpers that apply the user's ranges to the values of the cache and the circuit breaker.
 
-A `CachePolicy` or `BreakerPolicy` has a range under the same name as each value that the user can bound.
+The user gives each tuned value a *range*, which is a minimum and a maximum. No decision leaves that range. A
+`CachePolicy` or `BreakerPolicy` holds each range under the same field name as the value that it bounds, so one function
+can process all values of either setting.
+
+Example: `CachePolicy.max_bytes` is 64 to 256 MiB, and the user has set no range for `ttl_seconds`. `clamp_to_ranges`
+turns a cache of 512 MiB and 900 s into one of 256 MiB whose TTL is left to the agent.
 """
 
 from __future__ import annotations

@@ -1,7 +1,11 @@
 """The replica counts that the user sets directly: by `spec.replicas`, or by scaling the workload to zero.
 
-In Auto mode, a change of `spec.replicas` is a *request*: it applies once, and scaling continues from the new count. In
-the other modes, a `spec.replicas` that the user has written is applied as is.
+In Auto mode, the operator chooses the replica count. A change of `spec.replicas` is then a *request*: it applies once,
+and autoscaling continues from the new count. In the modes Recommend and Off, a `spec.replicas` that the user has
+written is applied as is. A workload that the user has scaled to zero by hand is *stopped*, and stays at zero.
+
+In the code, `policy.manual` is the present `spec.replicas`, and `state.manual_replicas` is the last value that the
+operator has processed.
 
 Example: a service in Auto mode has 3 pods, and the user changes `spec.replicas` to 10. It gets 10 pods. If the load
 does not need them, they stay for one stabilization window.
@@ -16,7 +20,11 @@ from agentscaler.core.model.values import replace
 
 
 def with_existing_replicas(policy: Policy, replicas: int) -> Policy:
-    """Raise a default maximum to the size of an adopted workload, so that a mere default removes no pod."""
+    """Raise a default maximum to the size of an existing workload, so that a mere default removes no pod.
+
+    For example, a user lets the operator scale a Deployment with 30 pods, and states no maximum. The default of 10 must
+    not remove 20 of those pods.
+    """
     bounds = policy.replicas
     if bounds.assumed_max is None or replicas <= bounds.max:
         return policy
@@ -38,15 +46,19 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
 
     requested = requested_replicas(ctx.policy, ctx.state)
     if requested is not None:
+        # The stabilization window forgets the earlier replica counts, and keeps the requested one instead.
         state = replace(state, replica_history=(Sample(ctx.now, float(requested)),))
-        if requested != ctx.target.replicas:  # The earlier load must no longer keep pods.
+        if requested != ctx.target.replicas:
+            # The window also forgets the earlier load, which would otherwise keep the pods that the user wants removed.
             state = replace(state, work=(), slot_history=())
+        # A request waits during a pause, and while pods have not yet reported a new number of workers.
         must_wait = ctx.is_paused or ctx.target.workers_pending
         if must_wait and requested != 0:
             return state  # `manual_replicas` stays as it is, so the next decision sees the request again.
         state = replace(state, pending_replica_request=max(requested, policy.min))
 
-    # For a new object, any value except the schema's default must have been written by the user.
+    # The API server fills in a default for `spec.replicas`, which must not resize a workload outside Auto mode. The
+    # value counts as the user's only if it has changed or, for a new object, differs from that default.
     previous_value = ReplicaPolicy.manual if state.manual_replicas is None else state.manual_replicas
     is_written_by_user = state.manual_takes_precedence or policy.manual != previous_value
     takes_precedence = policy.mode is not Mode.AUTO and is_written_by_user
@@ -62,13 +74,18 @@ def _would_zero_be_manual(ctx: DecisionContext) -> bool:
 
 
 def _should_have_pods(ctx: DecisionContext) -> bool:
-    """Return whether the last decision kept pods. Before the first one, return whether a zero is likely to be meant.
+    """Return whether the workload would have pods if the user had not scaled it to zero.
 
-    A workload that is adopted at zero stays there, unless it has a queue: zero is then the normal state that any
-    autoscaler leaves behind. The API server records no field manager for a zero that is written through `/scale`, so
-    KEDA's looks like that of `kubectl scale`.
+    That is so if the last decision kept pods. Before the first decision, the operator may find an existing workload
+    with zero replicas, and has to guess why. It assumes that the user meant it, unless the pods take jobs from a
+    broker's queue. For such a workload, zero is the normal idle state that an earlier autoscaler, such as KEDA, leaves
+    behind.
+
+    The operator cannot look up who wrote the zero. The API server records no field manager for a zero that is written
+    through `/scale`, so KEDA's write looks like that of `kubectl scale`.
     """
     state = ctx.state
-    if state.decided_at and state.settings:  # Without a decision, the settings come from an earlier object.
+    if state.decided_at and state.settings:
+        # Settings without a decision time come from an earlier AgentDeployment, and do not count.
         return state.settings.replicas > 0
     return ctx.target.adopted and ctx.policy.replicas.queue is None

@@ -1,8 +1,11 @@
 """Replica bounds that apply at certain times of the week, including scale to zero.
 
-Schedules use wall-clock time. Each window is converted to two instants by the rules of RFC 5545: a time that daylight
-saving skips uses the offset before the change, and a time that occurs twice means its first occurrence. A window
-therefore does not flap when the clock changes.
+A *schedule* in the spec replaces the regular minimum or maximum of replicas on some weekdays, between two times of day.
+That period is its *window*.
+
+Schedules use the local time of their time zone. The start and the end of a window are converted to instants by the
+rules of RFC 5545: a time that daylight saving skips uses the offset before the change, and a time that occurs twice
+means its first occurrence. A schedule therefore does not switch on and off when the clock changes.
 
 Example: the regular bounds are 2 to 10 replicas. A schedule with `min: 12` makes them 12 to 12 while it is active, and
 one with `max: 0` makes them 0 to 0.
@@ -88,8 +91,11 @@ def window(replicas: ReplicaPolicy, now: float) -> Window | None:
 def apply_schedules(policy: Policy, replicas: int, now: float) -> Policy:
     """Return the policy with the scheduled bounds in place of the regular ones.
 
-    A pause extends the bounds to the current `replicas`, as far as any schedule allows. A window that starts or ends
-    during a pause therefore moves nothing in the paused direction.
+    While scale-in or scale-out is paused, the start or end of a window must not move the count in that direction. The
+    bounds are therefore widened to include the current `replicas`, but no further than some schedule would allow.
+
+    Example: a schedule has allowed up to 20 replicas, and the service has 15. The window ends, and the regular maximum
+    is 10. If scale-in is paused, the maximum becomes 15 instead.
     """
     regular = policy.replicas
     if not regular.schedules:

@@ -1,6 +1,19 @@
 """The status conditions that follow from a decision alone. The controller adds those about its own reads and writes.
 
-Invariant: a message contains no number that drifts, because every change of a message causes a status write.
+These are the entries of `status.conditions` in an AgentDeployment. Each has a type, a true or false status, a reason
+and a message. For example, a service that needs 12 replicas and has a maximum of 10 gets ScalingLimited with the status
+true, and a message that tells the user to raise the maximum.
+
+Invariant: a message contains no number that changes from one decision to the next, such as the load. Every change of a
+message causes a write to the API server.
+
+Terms:
+
+- A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
+- A *limit* is a lower or upper bound on one setting, with a cause that the user is shown.
+- Each setting has a *mode*. In Auto mode, the operator applies the value that it computes. In Recommend mode, it only
+  reports that value. In Off mode, it does not tune the setting.
+- A service *sleeps* if it has no pods while it is unused, and gets one when a request arrives.
 """
 
 from __future__ import annotations
@@ -49,6 +62,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
     kind = ConditionType.SCALING_ACTIVE
     policy = ctx.policy
     are_replicas_tuned = policy.replicas.mode is Mode.AUTO
+    # `manual` is the value of `spec.replicas`.
     if policy.replicas.manual == 0:
         why = "spec.replicas is 0. Set it to 1 or more to start scaling."
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
@@ -58,6 +72,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
     if ctx.is_paused:
         return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
 
+    # If neither the operator, `spec.replicas` nor another controller sets the count, the user is told that it stays.
     is_count_managed = are_replicas_tuned or ctx.state.manual_takes_precedence or ctx.target.conflict
     note_on_count = "" if is_count_managed else " The replica count changes only when spec.replicas changes."
     modes = policy.modes.values()
@@ -71,6 +86,7 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
         if are_replicas_tuned:
             why = "The idle service is scaled to zero, as a schedule allows."
             return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
+    # Missing metrics are no problem if the service sleeps or has only just woken up.
     if ctx.is_load_unknown and not sleep.is_unscraped(ctx):
         return Condition(kind, False, Reason.HOLDING_UNKNOWN, "Load metrics are missing, so capacity is not reduced.")
     return Condition(kind, True, Reason.SIGNALS_FRESH, f"Settings in Auto mode are tuned from metrics.{note_on_count}")
@@ -88,7 +104,12 @@ def _scaling_active_while_idle(ctx: DecisionContext) -> Condition:
 
 
 def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: ControllerState) -> Condition:
-    """Return the ScalingLimited condition: a persistent cause, or else the last reported limit that changed a value."""
+    """Return the ScalingLimited condition, which says whether something that the user can change restricts scaling.
+
+    A lasting cause comes first. Otherwise the condition names the limit of the highest priority that has changed a
+    value in this decision and is marked as `reported`. Routine delays, such as the stabilization window, are not
+    marked.
+    """
     kind = ConditionType.SCALING_LIMITED
     cause = _persistent_cause(ctx, state)
     if cause is not None:
@@ -105,6 +126,7 @@ def _persistent_cause(ctx: DecisionContext, state: ControllerState) -> Cause | N
     if is_above_assumed_maximum(ctx):
         return Cause.UNSTATED_MAXIMUM
     if state.pending_replica_request is not None:
+        # The user has asked for fewer pods that keep state in memory, and the load does not allow that yet.
         return Cause.NAMED_SIZE
     if bottleneck.is_shared(ctx):
         return Cause.SHARED_BOTTLENECK

@@ -1,4 +1,20 @@
-"""The diagnosis: one word for the current bottleneck of the service, or for its state if it has none."""
+"""The diagnosis: one word for the current bottleneck of the service, or for its state if it has none.
+
+The diagnosis is shown to the user, and does not affect scaling. `model.decision.Diagnosis` describes each word.
+
+Example: runs wait too long in the queue, and each pod has 8 workers. If 12 runs would fit into a pod, the diagnosis is
+WorkerBound. If only 8 fit, it is ReplicaBound, because only more pods can help.
+
+Terms:
+
+- `Work` is the load of all pods together at one scrape: their running and queued runs, and a forecast.
+- A *surge* is a queue that takes longer to clear than the queue-wait objective allows.
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
+- The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed.
+- A *backlog* is a pile-up of runs that have become slow. If more pods then complete no more runs, the pods have a
+  *shared bottleneck*, such as a database.
+- A *background run* is a run that continues in the agent after its response has been sent.
+"""
 
 from __future__ import annotations
 
@@ -40,13 +56,16 @@ def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
     if ctx.bytes_above_objective > 0:
         return Diagnosis.MEMORY_BOUND
     if ctx.knowledge is Knowledge.DEAD:
+        # Prometheus cannot scrape any of the pods.
         return Diagnosis.DEAD
     if ctx.knowledge is Knowledge.EXTERNAL:
+        # The pods take jobs from a message broker, and only the broker's queue shows the load.
         return _diagnose_queue(ctx)
     work = ctx.work
     if work is None:
         return Diagnosis.UNKNOWN
 
+    # `replicas_before_outage` is set during an outage. `hides_demand` confirms that the provider is still failing.
     is_provider_outage = ctx.state.replicas_before_outage and hides_demand(ctx)
     if bottleneck.is_shared(ctx) or is_provider_outage:
         return Diagnosis.DEPENDENCY_BOUND
@@ -74,6 +93,7 @@ def _diagnose_utilization(ctx: DecisionContext, work: Work, runs_per_pod: int) -
     if background_runs > work.load:
         background_capacity = background_runs_per_pod(ctx) * pods
         return Diagnosis.OVERSIZED if background_runs < OVERSIZED_SHARE * background_capacity else Diagnosis.STEADY
+    # Short runs can start and end between two scrapes. If the pods count completed runs, that rate must be zero too.
     if work.load == 0 and (ctx.has_only_gauge or ctx.value(SignalName.REQUEST_RATE_60) == 0):
         return Diagnosis.IDLE
     replicas_for_objectives = max(experiment.replicas(ctx), crowding.memory_replicas(ctx))

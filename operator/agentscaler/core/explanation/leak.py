@@ -1,4 +1,9 @@
-"""The MemoryLeak condition: what the operator has observed, and what it does about the leak."""
+"""The MemoryLeak condition: what the operator has observed, and what it does about the leak.
+
+A *leak* is memory that grows with a pod's age instead of its load. `estimators.memory` detects it, and
+`sizing.replacement` can replace the pods before they are OOMKilled. This module only writes the message for the status.
+The message first names the symptom, and then says that the operator replaces the pods, or why it does not.
+"""
 
 from __future__ import annotations
 
@@ -19,6 +24,7 @@ def memory_leak(ctx: DecisionContext) -> Condition | None:
 
 
 def _symptom(leak: Leak) -> str:
+    # `ceiling_bytes` is set if a pod stopped growing below its memory limit, and its runs then failed.
     if leak.ceiling_bytes:
         return (
             "The memory of the pods grows with their age, and stops below the memory limit. Then runs fail, which "
@@ -39,6 +45,8 @@ def _response(ctx: DecisionContext, leak: Leak) -> str:
         return "Pods are not replaced while new pods do not start. See the Stalled condition."
     response = "The operator replaces pods before that."
     if leak.is_proven and not leak.ceiling_bytes:
+        # The operator has stopped testing whether the growth ends. It still might, but only above the present memory
+        # limit.
         response += (
             " The growth did not end before a pod came close to its limit. If it is a heap or a cache of fixed"
             " size, raise the memory limit to 1.5 times that size."

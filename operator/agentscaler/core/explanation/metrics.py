@@ -1,4 +1,19 @@
-"""The MetricsAvailable condition, and the advice for pods whose metrics do not show their capacity."""
+"""The MetricsAvailable condition, and the advice for pods whose metrics do not show their capacity.
+
+The condition tells the user whether the operator can read the metrics that it scales on, and what to check if not. Its
+message names only the first problem. For example, if no pod exports its runs in flight, the status is false, and the
+message asks the user to check that Prometheus scrapes the pods.
+
+Terms:
+
+- The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
+  concurrency, from which the operator measures how many runs a pod can serve.
+- A *queue worker* is a service whose pods take *jobs* from a message broker, such as Redis, instead of receiving
+  requests.
+- The *memory objective* is the share of its memory limit that the user allows a pod to use.
+- `Knowledge` says how much of the load the metrics show: all (`KNOWN`), a part (`PARTIAL`), or none (`UNKNOWN`, or
+  `DEAD` if Prometheus cannot scrape any pod).
+"""
 
 from __future__ import annotations
 
@@ -23,7 +38,11 @@ _SCRAPES_TIME_OUT = (
 
 
 def metrics_available(ctx: DecisionContext) -> Condition:
-    """Return the MetricsAvailable condition. Queue workers and sleeping services need not have metrics of pods."""
+    """Return the MetricsAvailable condition.
+
+    A queue worker, or a service that has no pods while it is unused, can be healthy without any metrics of pods. The
+    modules for those two cases therefore answer first, and return None if they do not apply.
+    """
     return queue.metrics_available(ctx) or sleep.metrics_available(ctx) or _pod_metrics_available(ctx)
 
 
@@ -39,6 +58,7 @@ def _pod_metrics_available(ctx: DecisionContext) -> Condition:
     if ctx.observation.problems:
         reason, message = ctx.observation.problems[0]
         return Condition(kind, ctx.knowledge is Knowledge.KNOWN, Reason(reason), message)
+    # Metrics are briefly incomplete whenever a pod starts or stops. `known_since` is cleared only if that lasts.
     has_been_partial_for_long = ctx.knowledge is Knowledge.PARTIAL and ctx.state.known_since is None
     if has_been_partial_for_long:
         why = (

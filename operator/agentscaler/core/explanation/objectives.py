@@ -1,9 +1,20 @@
-"""The conditions on objectives: which are missed or have no data, and what the operator does about it.
+"""The status conditions ObjectivesMet and ObjectiveUnreachable.
+
+An *objective* is a target that the user sets for the queue wait, the latency, the error rate or the memory. A *miss* is
+a period in which the service exceeds that target. The conditions say which objectives are missed or have no data, and
+what the operator does about it. This module only chooses the words, and does not affect scaling.
 
 For example, ObjectivesMet can have these two lines:
 
     latency is missed. The operator is testing whether more pods help.
     memory has no data. Set resources.limits.memory.
+
+Terms:
+
+- The *experiment* is the operator's test of whether more pods meet a missed latency or error objective.
+- A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
+- The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
+  concurrency, from which the operator measures how many runs a pod can serve.
 """
 
 from __future__ import annotations
@@ -22,12 +33,15 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode
 
 MEMORY_DELAY_SECONDS = 180.0
-"""How long, in seconds, memory metrics may be missing. The kubelet's can arrive this much later than a pod's own."""
+"""How long, in seconds, memory metrics may be missing before the user is told.
+
+They come from the kubelet, and can arrive this much later than the metrics of a new pod itself.
+"""
 _MAPPING_REMEDIES = {
     Objective.LATENCY: "Give the histogram buckets around the target, or map another in spec.signals.overrides.latency",
     Objective.ERROR_RATE: "Map counters in spec.signals.overrides.requests and failedRequests",
 }
-"""The objectives that are measured from the agent's runs, each with the remedy for a missing metric."""
+"""The objectives that are measured from the agent's runs, each with advice on how to name its metric in the spec."""
 _SCRAPES_TIME_OUT = "The scrapes of some pods time out, as they do when runs wait for a thread."
 """The sentence that reports scrape timeouts as a sign that runs wait inside the agent."""
 _AFTER_CRASH = (
@@ -42,7 +56,9 @@ def objectives_met(ctx: DecisionContext) -> Condition:
     kind = ConditionType.OBJECTIVES_MET
     missed = misses.missed(ctx)
     lines = [f"{name} is missed. {_hidden_wait(ctx, name)}{_response(ctx, name)}" for name in missed]
-    if crashes.has_crashed(ctx):  # A crash also explains missing metrics, so they get no line of their own.
+    if crashes.has_crashed(ctx):
+        # Runs that a crash has aborted may not be counted as errors. A crash also explains missing metrics, so the
+        # objectives without data get no lines of their own.
         lines.append(f"{Objective.ERROR_RATE} may omit lost runs. {_AFTER_CRASH}")
     else:
         without_data = _objectives_without_data(ctx)
@@ -86,14 +102,16 @@ def lacks_memory(ctx: DecisionContext) -> bool:
 
 def _objectives_without_data(ctx: DecisionContext) -> Iterator[tuple[Objective, str]]:
     """Yield each objective that cannot be measured, with the remedy."""
-    # Pods that have lost their readiness may be overloaded, whereas those that are still starting have no runs.
+    # Pods that are still starting have served no runs, so it is normal that they have no data. Pods that were ready and
+    # no longer are may be overloaded, so their missing data is reported.
     has_started_pods = ctx.target.ready_replicas or any(pod.was_ready for pod in ctx.target.pods)
     if not has_started_pods:
         return
-    # The queue wait is left out, because only a gate or the agent contract measures a queue.
+    # The queue-wait objective is never listed, because only a gate or a client library can measure a queue.
     targets = measurement.targets(ctx)
     run_objectives = [objective for objective in _MAPPING_REMEDIES if objective in targets]
-    if ctx.is_load_unknown:  # Memory has another source, so it is not listed here.
+    if ctx.is_load_unknown:
+        # The pods' own metrics are missing. The memory objective is not listed, because the kubelet measures memory.
         yield from ((objective, "See the MetricsAvailable condition.") for objective in run_objectives)
         return
     if scrapes.timed_out_pods(ctx):
@@ -126,7 +144,12 @@ def _remedy_for_signal(ctx: DecisionContext, objective: Objective) -> str:
 
 
 def _hidden_wait(ctx: DecisionContext, name: Objective) -> str:
-    """Explain a miss of the latency objective that the agent's own histogram does not show."""
+    """Explain a miss of the latency objective that the agent's own histogram does not show.
+
+    An agent that is out of threads makes a request wait before its own timer starts. Prometheus's scrapes wait in the
+    same way, so the operator takes their wait as an estimate, and adds it to the measured latency. Without this
+    sentence, the user would see a miss although the agent's histogram looks fine.
+    """
     if name is Objective.LATENCY and hidden_wait.hidden_wait_seconds(ctx):
         return "Scrapes wait, so runs probably wait for a thread too, which the measured latency omits. "
     return ""
@@ -162,6 +185,8 @@ def _response_to_memory(ctx: DecisionContext) -> str:
     """Say whether the operator lowers the memory of a pod by more replicas or by fewer workers, or cannot lower it."""
     for_runs = crowding.memory_replicas(ctx) if ctx.work else 0
     replicas_for_memory = max(for_runs, crowding.replicas_after_kills(ctx))
+    # Pods without a worker limit are protected by adding replicas. If memory alone needs more than half of the current
+    # replicas, the message names that remedy.
     memory_needs_most_replicas = 2 * replicas_for_memory > ctx.current.replicas
     if memory_needs_most_replicas:
         return _obstacle_to_scale_out(ctx) or "The operator sizes the replicas for the memory that runs use."

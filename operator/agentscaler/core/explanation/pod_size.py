@@ -4,8 +4,13 @@
     memory limit   = enough for all workers within the memory objective, and for the largest run seen
     CPU request    = the highest sustained use of an average pod
 
-The limit keeps the current workers. Workers grow into whatever limit they get, so a limit that was sized for more or
-fewer of them would lead to another recommendation.
+The *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower. The *memory objective* is
+the share of its memory limit that a pod may use. The *memory model* is the operator's estimate of a pod's memory as a
+base plus an amount per run.
+
+The recommended limit is sized for the workers that a pod has now. The operator adapts the workers to whatever limit a
+pod has. If the limit were sized for another number of workers, applying it would change the workers, and the next
+recommendation would differ again.
 
 Example: a pod uses 400 MiB plus 20 MiB per run, or 800 MiB with its 20 workers. With a memory objective of 80 %, it
 needs a limit of 1000 MiB, which is rounded up to 1008 MiB.
@@ -35,7 +40,7 @@ SIZE_MARGIN = 1.15
 KILLED_MARGIN = 1.25
 """The lowest memory limit after an OOM kill, as a multiple of the limit at that time. The true need is unknown."""
 THROTTLED_SHARE = 0.85
-"""The share of the CPU limit above which the measured use may show the limit, and not the need."""
+"""The share of the CPU limit above which a pod may have been throttled. It may then need more than it has used."""
 _MEBIBYTE = 2**20
 """The bytes in 1Mi, the unit in which memory is recommended."""
 _MEMORY_STEP_BYTES = 16 * _MEBIBYTE
@@ -150,6 +155,7 @@ def _recommend_memory(policy: Policy, target: Target, state: ControllerState) ->
 
     full_pod_bytes = model.base + workers * model.run
     for_objective = full_pod_bytes / (policy.objectives.memory_ratio or 1.0)
+    # `excess_bytes` is the most by which a pod has recently exceeded the model, for example during one large run.
     for_largest_run = full_pod_bytes + state.footprint.excess_bytes
     limit_bytes = max(limit_bytes, for_objective, for_largest_run)
     evidence += (
@@ -178,7 +184,12 @@ def _model_with_cache(policy: Policy, state: ControllerState) -> Line | None:
 
 
 def _is_still_growing(usage: Usage) -> bool:
-    """Return whether the memory may be leaking. A leak is reported only near the limit, so a large limit hides it."""
+    """Return whether the memory of the pods may be leaking, in which case their limit must not be lowered.
+
+    Leak detection reports a leak only when a pod nears its limit, so it misses one under a generous limit. This check
+    is more suspicious. It is enough that the peak has risen in the second half of the measured time, and within the
+    last day, or that the lowest memory keeps rising.
+    """
     seconds_without_growth = usage.seconds - usage.grown_seconds
     has_grown_recently = seconds_without_growth < min(usage.seconds / 2, _DAY_SECONDS)
     return has_grown_recently or trends_upward(usage)

@@ -1,9 +1,18 @@
 """The reason of a decision, and the sentence that summarizes it.
 
-A summary lists the changes and then their causes. Without a change, it gives the diagnosis and the binding limit:
+The *reason* is one word, which `kubectl get agd` shows. The *summary* lists the changes and then their causes. Without
+a change, it gives the diagnosis and the binding limit. For example:
 
     workers 20 -> 30: a pod has room for 30 concurrent runs
     no change: capacity exceeds the load; the minimum is 3
+
+Terms:
+
+- A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
+- The *binding limit* of a setting is the lower or upper bound that has determined its final value.
+- A *step* is one change to a setting in the proposal. A setting can have several, such as 5 to 15 replicas for the
+  load, and then 15 to 10 for the user's maximum.
+- The *diagnosis* is one word for the state of the service, such as Steady or Oversized.
 """
 
 from __future__ import annotations
@@ -71,8 +80,14 @@ def _applied_steps(ctx: DecisionContext, proposal: Proposal, setting: SettingNam
 
 
 def _decisive_steps(steps: list[Step], before: int | str | None, after: int | str | None) -> list[Step]:
-    """Return a setting's first step in the direction of its final change, and its last step, which may cap it."""
-    if not isinstance(before, int) or not isinstance(after, int):  # Such a change has no direction.
+    """Return the two steps that best explain how a setting got from `before` to `after`.
+
+    The first step in the direction of the final change says why the setting moved. The last step says why it stopped
+    where it did. For example, the load raises 5 replicas to 15, and the maximum lowers them to 10. The summary of "5 ->
+    10" then names both the load and the maximum.
+    """
+    if not isinstance(before, int) or not isinstance(after, int):
+        # The cache, the breaker and a value that was unset are not plain numbers, so their change has no direction.
         return steps[-1:]
     is_increase = after > before
     same_direction = [step for step in steps if isinstance(step.after, int) and (step.after > before) == is_increase]
@@ -90,6 +105,7 @@ def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Dia
 
 def _reason_for_no_change(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis) -> Reason:
     """Return the first reason that explains why nothing changes."""
+    # `manual` is the value of `spec.replicas`.
     if ctx.policy.replicas.manual == 0:
         return Reason.SCALED_TO_ZERO
     if ctx.is_paused:

@@ -1,14 +1,19 @@
-"""Runs that started at about the same time, grouped by the concurrency that they met in their pod.
+"""The data from which the operator learns whether runs get slower in fuller pods.
 
-Such a group is a *cohort*. Its runs all saw the same provider, so if those in fuller pods were slower, the pods are the
-cause. A pod does not count a run when it ends, but a fixed time after it started, the *horizon*. The increase of the
-counters between two scrapes is therefore a cohort.
+Runs also get slower when the model provider does. To tell the two causes apart, the operator compares only runs that
+started at about the same time, which it calls a *cohort*. These runs all met the same provider, so if those in fuller
+pods were slower, the pods are the cause.
 
-The counters hold speeds instead of durations. The *speed* of a run is the horizon divided by its duration. A run that
-failed or outlasted the horizon has the speed 1.
+Each pod has Prometheus counters for each *level*, which is a range of the number of runs that the pod held when a run
+started. A pod does not count a run when it ends, but a fixed time after it started, the *horizon*. The runs that are
+counted between two scrapes have therefore started at about the same time, and form a cohort. The *agent contract*
+(docs/reference/agent-contract.md) specifies these counters for the gate and the client libraries.
 
-For example, the horizon is 60 s. A run starts at 12:00:00 beside 6 others, and takes 15 s. At 12:01:00, its pod adds
-one run and a log speed of ln(4) to level 8, which covers the concurrencies 7 and 8.
+The counters hold speeds instead of durations. The *speed* of a run is the horizon divided by its duration, and the
+counters add up its logarithm. A run that failed or outlasted the horizon has the speed 1, whose logarithm is 0.
+
+For example, the horizon is 60 s. A run starts at 12:00:00 beside 6 others, and takes 15 s, so its speed is 4. At
+12:01:00, its pod adds one run and ln(4) to the counters of level 8, which covers the concurrencies 7 and 8.
 """
 
 from __future__ import annotations
@@ -22,7 +27,7 @@ The levels widen as they rise, so that few counters cover a wide range. The agen
 """
 
 DEFAULT_HORIZON_SECONDS = 60
-"""The horizon of a pod whose settings file has none. The agent contract fixes it."""
+"""The horizon of a pod to which the operator has not sent another one. The agent contract fixes it."""
 
 MAX_SPEED = 1000.0
 """A faster run counts with this speed, so that no instant response dominates a sum. The agent contract fixes it."""
@@ -84,7 +89,8 @@ class Cohort:
     def without_quick_runs(self) -> Cohort:
         """Return a cohort of only the other runs, which take most of the worker time."""
         levels = _add_levels(self.levels, self.quick, sign=-1.0)
-        # If all these runs failed or outlasted the horizon, their sums are zero. Only rounding errors would be left.
+        # If all remaining runs failed or outlasted the horizon, their logarithms are all zero. The subtraction would
+        # then leave only rounding errors in `squares`, which must not be taken for a real variance.
         has_known_durations = sum(level.log_speed for level in levels) > _ROUNDING_ERROR
         squares = max(self.squares - self.quick_squares, 0.0) if has_known_durations else 0.0
         return Cohort(start=self.start, end=self.end, levels=levels, squares=squares)

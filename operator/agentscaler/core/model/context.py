@@ -1,6 +1,16 @@
 """The inputs of one decision, bundled in one value that every estimator, sizing rule and constraint receives as `ctx`.
 
 The properties of the context answer the simple questions that many rules share, such as how many pods serve runs.
+
+Terms:
+
+- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
+- A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
+- An *estimator* is a function that learns one fact about the service from its metrics, such as the memory per run.
+- The *target* is the workload that the operator scales, usually a Deployment.
+- The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
+  concurrency, from which the operator measures how many runs a pod can serve.
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
 """
 
 from __future__ import annotations
@@ -17,7 +27,7 @@ from agentscaler.core.model.state import ControllerState, Work
 from agentscaler.core.model.target import Target
 
 DEFAULT_WAIT_TARGET_SECONDS = 5.0
-"""The acceptable wait in a queue without a queue-wait objective. A queue that takes longer to drain is a surge."""
+"""The acceptable wait in a queue if the user has set no queue-wait objective."""
 
 _SIGNS_OF_SETTINGS = (SignalName.APPLIED_GENERATION, SignalName.CACHE_BYTES, SignalName.BREAKER_STATE)
 """A pod that exports any of these signals is known to have tunable settings."""
@@ -35,13 +45,14 @@ class Knowledge(StrEnum):
     DEAD = "Dead"
     """Scrape targets exist, and all of them are down."""
     EXTERNAL = "External"
-    """The service is sized by its queue. No pod exports its runs, and none is expected to, but at least a lower bound
-    of the queue's totals is known."""
+    """The pods take jobs from a message broker, and the service is sized by the broker's queue. No pod exports its
+    runs, and none is expected to. At least a lower bound of the number of jobs is known.
+    """
 
 
 @dataclass(frozen=True)
 class DecisionContext:
-    """One object at one moment. `learn.build_context` creates it."""
+    """One AgentDeployment at one moment. `learn.build_context` creates it."""
 
     policy: Policy
     """What the user wants, with the bounds of any schedule that applies now."""
@@ -54,8 +65,9 @@ class DecisionContext:
     now: float
     """The Unix time of the decision."""
     elapsed: float
-    """The seconds since the last decision. Each pass counts with at most `RATE_SECONDS`, because the rates say nothing
-    about earlier times."""
+    """The seconds since the last decision. Each pass counts with at most `RATE_SECONDS`, because the measured rates
+    cover only that time.
+    """
     value: Callable[[SignalName], float | None]
     """A function that returns the value of a signal if it is trusted, and otherwise None."""
     knowledge: Knowledge
@@ -66,8 +78,10 @@ class DecisionContext:
     """The settings from which this decision starts. They equal `live`, unless the user has just changed
     `spec.replicas`, and then have that count."""
     passes: int = 1
-    """The number of passes that the observation stands for. It exceeds 1 only for an unused service, whose passes
-    repeat a decision (see `rest`). An estimator that counts samples must count this many."""
+    """The number of passes that the observation stands for, normally 1. The operator skips decisions for an unused
+    service (see `rest`), and then learns from all skipped passes at once. An estimator that counts samples must count
+    the observation this many times.
+    """
 
     def amount(self, name: SignalName) -> float:
         """Return the trusted value of a signal, or 0 if it is unknown. Use `value` where the difference matters."""
@@ -76,7 +90,9 @@ class DecisionContext:
     def sample_weight(self, decay: float) -> float:
         """Return the weight of the observation in a sum of samples that has decayed by this factor over `elapsed`.
 
-        Each of the `passes` is one sample. The newest has the weight 1, and each earlier one has decayed for its age.
+        Estimators keep sums in which old samples lose weight. Each of the `passes` is one sample. The newest has the
+        weight 1, and each earlier one has decayed for its age. For example, 2 passes with a decay of 0.81 weigh 1 +
+        0.9.
         """
         if self.passes == 1:
             return 1.0
@@ -84,7 +100,7 @@ class DecisionContext:
 
     @property
     def work(self) -> Work | None:
-        """The load in the pods, or None if it is unknown. It is valid only after `measure_work` has run."""
+        """The runs of all pods together, or None if they are unknown. It is valid only after `measure_work` has run."""
         if self.is_load_unknown or self.knowledge is Knowledge.EXTERNAL:
             return None
         return self.state.work[-1]
@@ -160,7 +176,8 @@ class DecisionContext:
         """Whether pods report a limit on their runs, or the operator sets one."""
         signal = self.observation.signal(SignalName.WORKER_LIMIT)
         is_reported = signal.value is not None
-        # A failed query does not show that there is no limit, unless the pods are known to lack the cohort counters.
+        # If the query for the limit has failed, the pods may still have one. That is assumed, unless they are known to
+        # export no cohort counters, and so have no current gate or client library.
         may_be_reported = signal.health is not Health.EMPTY and self.state.capacity.has_cohort_counters is not False
         is_set_by_operator = self.policy.workers.mode is Mode.AUTO and self.live.workers is not None
         return is_reported or may_be_reported or is_set_by_operator
@@ -170,7 +187,7 @@ class DecisionContext:
         """Whether only the agent's own metrics say how many runs a pod can serve.
 
         The pods then export no cohort counters and no worker limit. The user has not stated their capacity either, with
-        `workers.initial` or with the target of a queue. `estimators.own_metrics` sizes such pods.
+        `workers.initial` or with the jobs per pod of a broker's queue. `estimators.own_metrics` sizes such pods.
         """
         is_stated_by_user = self.policy.workers.initial is not None or self.policy.replicas.queue is not None
         return not (self.state.capacity.has_cohort_counters or is_stated_by_user or self.has_worker_limit)

@@ -1,4 +1,18 @@
-"""The result of one reconcile pass for one object, with its explanation."""
+"""The result of one decision on one AgentDeployment: the new settings, and the explanation for the user.
+
+Start with `Decision`, at the end of this file. `decide` returns it, and the operator then writes it to Kubernetes.
+
+Terms:
+
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
+- The *sustained load* is the number of running and queued runs in all pods together, averaged over the last scrapes.
+- A *slot* is one worker of one pod, and holds one run. 15 pods with 8 workers each have 120 slots.
+- The *scout* is one pod that takes more runs than the others, to find out whether pods can serve that many.
+- The *horizon* is the fixed time after the start of a run at which the pod adds that run to its cohort counters. The
+  operator lengthens it for a service with long runs.
+- A *hint* is a value that the pods receive in addition to the four settings. The hints are `horizon_seconds`,
+  `preferred_runs`, `trial_runs` and `extra_runs`.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +25,7 @@ from agentscaler.core.model.state import ControllerState, Work
 
 
 class Diagnosis(StrEnum):
-    """The current bottleneck of the service, or its state if it has none. `explanation.report` chooses one."""
+    """The current bottleneck of the service, or its state if it has none. `explanation.diagnosis` chooses one."""
 
     STEADY = "Steady"
     """The pods keep up with the load, and are not clearly too many."""
@@ -108,17 +122,21 @@ class Decision:
     is_count_requested: bool | None = None
     """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""
     from_queue: bool | None = None
-    """True if no pod exports its runs and the count follows the queue. A scale-in then needs no per-pod numbers."""
+    """True if the count follows a message broker's queue, and no pod is known to be busy. A scale-in then does not have
+    to wait for the runs of each pod to be known.
+    """
     horizon_seconds: int | None = None
-    """The time after its admission at which the pods should count a run (see `cohort`); None for their default."""
+    """The horizon that the pods should use; None for their default."""
     preferred_runs: int | None = None
-    """The concurrency from which a pod should offer new runs to its peers; None if that is its number of workers."""
+    """The number of runs from which a gate should offer new runs to other pods; None if that is its number of workers.
+    """
     trial_runs: int | None = None
-    """The concurrency up to which one pod, the scout, should take new runs first; None if there is nothing to test.
-    It has the name of the hint that sends it to the pods."""
+    """The number of runs up to which the scout should get new runs first; None if there is nothing to test."""
     extra_runs: int | None = None
-    """The most runs that a gate may start above its workers to end a deadlock of nested runs. It is None unless memory
-    allows fewer than the gate's default."""
+    """The most runs that a gate may start above its workers to end a deadlock. In such a deadlock, all workers hold
+    runs that have called their own service, and wait for a free worker. None unless memory allows fewer than the
+    default.
+    """
     standby: bool | None = None
     """True if the standby must run. That is the gate that holds requests while the service has no pods."""
     leaving_pod: str | None = None

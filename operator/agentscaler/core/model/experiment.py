@@ -1,8 +1,15 @@
-"""The state of missed objectives, and of the experiment that tests whether more pods meet them.
+"""What the operator remembers about missed objectives, and about its test of whether more pods meet them.
 
-`estimators.slo.misses` and `estimators.slo.experiment` update these values. The experiment counts pods as
-`pods_per_rate`, the pods divided by the runs per second, so that its result follows the load. For example, 6 pods for 2
-runs per second are a `pods_per_rate` of 3. All points in time are Unix times in seconds.
+An *objective* is a target that the user sets, such as a p95 latency of 20 s. A *miss* is a period in which the measured
+value, the objective's *signal*, is above that target. More pods cure some causes of a miss and not others, so the
+operator tries it: it adds pods, compares the signal before and after, and removes the pods if they did not help. That
+is the *experiment*, and each change of the pods is a *step*. Later steps test whether fewer pods are enough.
+
+The experiment counts pods as `pods_per_rate`, the pods divided by the runs per second, so that its result follows the
+load. For example, 6 pods for 2 runs per second are a `pods_per_rate` of 3, which gives 12 pods at 4 runs per second.
+
+`estimators.slo.misses` and `estimators.slo.experiment` update these values. All points in time are Unix times in
+seconds.
 """
 
 from __future__ import annotations
@@ -38,7 +45,7 @@ class Miss:
     """A period in which a signal is above the target of its objective."""
 
     measured: Measurement
-    """The mean of the signal since the miss last changed its size."""
+    """The mean of the signal since `changed_at`."""
     since: float
     """When the miss began."""
     seen_at: float
@@ -68,7 +75,8 @@ class Attempt:
     is_applied: bool = False
     """Whether the pods of the step have become ready or have left, so that the measurement has begun."""
     wait_seconds: float = 0.0
-    """The mean wait before the step that the agent's own metrics did not show."""
+    """The mean time before the step for which runs waited for a thread. The agent's own latency metric omits that wait.
+    """
 
 
 @dataclass(frozen=True)
@@ -116,7 +124,9 @@ class Experiment:
     pause_before_fewer: Pause = Pause()
     """The pause before the next test with fewer pods."""
     subject: str = ""
-    """The version of the pods and the targets, as one string. If it changes, the tests and the pauses are forgotten."""
+    """What the tests apply to: the version of the pods and the targets of the objectives, as one string. If it changes,
+    the tests and the pauses are forgotten.
+    """
     pods_per_rate_before_futile_step: float = 0.0
     """The `pods_per_rate` before the step that did not help; 0 whenever `futile_pods_per_rate` is 0."""
     usual: UsualLoad | None = None

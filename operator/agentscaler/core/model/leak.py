@@ -1,8 +1,12 @@
 """The state of leak detection, and of the replacement of leaking pods.
 
-Memory rises and falls with runs and garbage collection, so a leak shows best in its *floor*, the lowest value of each
-metrics window. Whenever the floor has risen by a fixed share of the memory limit, it is recorded as a *step*. The steps
-form the *climb*, which `estimators.memory.leak` checks for steady growth. `sizing.replacement` then replaces the pods.
+A *leak* is memory that grows with a pod's age instead of its load. Memory also rises and falls with runs and garbage
+collection, so a leak shows best in the *floor*: the lowest memory in each *window* of a few minutes. Whenever the floor
+has risen by a fixed share of the memory limit, the operator records it as a *step*. The steps form the *climb*, which
+`estimators.memory.leak_detection` checks for steady growth. `sizing.replacement` then replaces the pods.
+
+For example, the memory of one pod swings between 300 and 450 MiB, later between 350 and 500, and later between 400 and
+550. Its floors of 300, 350 and 400 MiB show the growth that the swings hide.
 
 All points in time are Unix times in seconds.
 """
@@ -25,7 +29,7 @@ class Floor:
     peak_bytes: float
     """The highest memory in the window."""
     samples: int = 1
-    """The number of passes that the window covers so far."""
+    """The number of measurements in the window so far."""
     fall_bytes: float = 0.0
     """If this floor is a step, the largest fall of memory between it and the next step. A leak does not fall."""
 
@@ -46,8 +50,9 @@ class Climb:
     """How the largest pod has reached its current memory."""
 
     steps: tuple[Floor, ...] = ()
-    """The floors that memory has stayed above since, in rising order. They are spaced by memory and not by time, so a
-    few of them cover a leak of any speed."""
+    """The floors below which memory has not fallen again, in rising order. They are a fixed amount of memory apart, and
+    not a fixed time, so a few of them cover a slow leak as well as a fast one.
+    """
     window: Floor | None = None
     """The window in progress."""
     pods: tuple[PodClimb, ...] | None = None
@@ -62,8 +67,8 @@ NO_CLIMB = Climb()
 class Leak:
     """Steady growth of memory that the load does not explain.
 
-    A cache that fills up looks the same until it is full. To tell the two apart, the operator can keep one old pod
-    beside its successor, and watch whether its growth ends. That pod is the *kept pod*.
+    A cache that fills up looks the same until it is full. To tell the two apart, the operator can let one old pod run
+    on after it has started a replacement, and watch whether the old pod's growth ends. That pod is the *kept pod*.
     """
 
     bytes_per_second: float
@@ -81,7 +86,9 @@ class Leak:
     swing_bytes: float = 0.0
     """How far the peaks of the largest pod are above its floor."""
     is_proven: bool = False
-    """Whether the growth is taken never to end, because a kept pod had to be replaced too or none could be kept."""
+    """Whether the growth is taken never to end. That is so once a kept pod has grown until it had to be removed, or if
+    the first old pod was already too large to be kept.
+    """
     kept_pod: str = ""
     """The name of the kept pod; empty if there is none."""
     kept_until: float = 0.0

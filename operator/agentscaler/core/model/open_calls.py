@@ -3,6 +3,17 @@
 A run that makes progress keeps calls to its model provider open. A run that waits for a thread or the CPU keeps none.
 The open calls of a pod therefore rise with its runs up to its concurrency ceiling, and then stay flat. That bend is the
 *knee*. `estimators.concurrency.knee` finds it.
+
+The *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower. For example, a pod has
+2.9 calls open with 3 runs, 5.8 with 6 runs, and still 5.8 with 12 runs. Its knee, and so its ceiling, is at 6 runs.
+
+This module holds the data: `CallLevel` is what the pods count, and `Knee` is what the operator has concluded.
+
+Terms:
+
+- A *level* is a range of concurrent runs in one pod, named by its upper end. For example, level 8 covers 7 and 8 runs.
+- The *scout* is one pod that takes more runs than the others, to find out whether pods can serve that many.
+- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
 """
 
 from __future__ import annotations
@@ -51,7 +62,7 @@ class Knee:
     noise_seconds: float = 10.0
     """The noise of the evidence: the variance of the call time in one pass, divided by its mean."""
     noise_windows: float = 2.0
-    """The number of passes that `noise_seconds` averages. Its default is the weight of the initial guess."""
+    """The number of passes over which `noise_seconds` is averaged. The initial guess counts as two."""
 
 
 NO_CALLS = Knee()

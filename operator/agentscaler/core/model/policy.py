@@ -4,6 +4,17 @@ Start with `Policy`, at the end of this file. The classes before it are its part
 
 The units are seconds, bytes and ratios from 0 to 1. Percentages are integers, and are used only where resilience4j and
 autoscaling/v2 use them.
+
+Terms:
+
+- *External demand* is work that the pods' running and queued runs do not include, such as jobs that wait in a message
+  broker.
+- A *queue worker* is a service whose pods take *jobs* from a message broker, such as Redis, instead of receiving
+  requests.
+- A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which holds new
+  requests until a pod has started.
+- An *adopted* workload is one that the user created, and that the operator only scales.
+- A *decision record* is a stored decision with its inputs, which include the policy.
 """
 
 from __future__ import annotations
@@ -22,8 +33,8 @@ A higher maximum lets light agents use fewer pods, but puts more runs at risk in
 LIVE_WORKERS = 250
 """The default maximum of workers per pod if they can change without a restart.
 
-The workers above `USUAL_WORKERS` are a reserve. They keep the default maximum from failing runs while pods have room,
-for example in a burst.
+A pod normally gets at most `USUAL_WORKERS`. The workers above that number are a *reserve* for cases such as a burst.
+Without them, runs would fail because of a mere default, although the pods have memory for them.
 """
 
 DEFAULT_QUEUE_SIZE = 100
@@ -199,8 +210,9 @@ class ReplicaPolicy:
     min: int = 1
     max: int = 10
     manual: int = 1
-    """The value of `spec.replicas`. Outside Auto mode, it is applied as is. In Auto mode, scaling restarts from it when
-    it changes."""
+    """The value of `spec.replicas`. Outside Auto mode, it is applied as is. In Auto mode, a change applies once, and
+    autoscaling continues from the new count.
+    """
     behavior: Behavior | None = None
     """The HPA's windows and rate limits; None if the operator's own stabilization applies."""
     schedules: tuple[Schedule, ...] = ()
@@ -298,7 +310,9 @@ class Policy:
     counts_runs: bool = True
     """Whether the pods must export a count of completed runs in addition to the runs in flight."""
     unconfirmed: tuple[SettingName, ...] = ()
-    """Settings that the workload may not have. They get their first value once a pod exports a metric about them."""
+    """Settings that the workload may not have, such as a cache. They get their first value once a pod exports a metric
+    that shows tunable settings.
+    """
     has_short_queue: bool = False
     """Whether the user has made the gate's queue shorter than its default."""
 

@@ -1,4 +1,14 @@
-"""The four settings that the operator tunes, and functions that read, change and format one of them by its name."""
+"""The four settings that the operator tunes, and functions that read, change and format one of them by its name.
+
+- *Replicas* are the number of pods.
+- *Workers* are the number of runs that one pod admits at a time.
+- The *cache* has a size and a TTL, the age at which an entry expires.
+- The *circuit breaker* stops the calls to a failing model provider for a while. It is then *open*. Afterwards it is
+  *half-open*, and lets a few trial calls through to see whether the provider has recovered.
+
+Rules that apply to any setting, such as a bound or a message, use a `SettingName` and the functions here. For example,
+`with_value(settings, SettingName.WORKERS, 12)` returns a copy with 12 workers.
+"""
 
 from __future__ import annotations
 

@@ -1,10 +1,28 @@
 """What the operator remembers about one object from one decision to the next.
 
 Start with `ControllerState`, near the end of this file. The classes before it are its parts. Most parts belong to one
-estimator, which their docstring names. All are plain values that can be serialized.
+*estimator*, a function that learns one fact about the service from its metrics. The docstring of each part names the
+module that explains it. All parts are plain values, so that they can be stored in the object's status.
 
 Fields that end in `_at`, `_since` or `_until`, and those named `at`, are Unix times in seconds. A *decayed sum* is
 multiplied by a factor below 1 before each addition, so that old samples lose their weight.
+
+Terms:
+
+- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
+- The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed.
+- A *level* is a range of concurrent runs in one pod, named by its upper end. For example, level 8 covers 7 and 8 runs.
+- A *cohort* is a group of runs that started at about the same time. Comparing their durations shows whether fuller pods
+  are slower.
+- The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
+  concurrency, from which the operator measures how many runs a pod can serve.
+- The *horizon* is the fixed time after the start of a run at which the pod adds that run to its cohort counters. The
+  operator lengthens it for a service with long runs.
+- A *slot* is one worker of one pod, and holds one run. 15 pods with 8 workers each have 120 slots.
+- The *version* of the pods stands for their pod template and their resource limits. A release changes it.
+- A *quick* run is one that takes a tiny part of the horizon, such as a cache hit.
+- *Upstream* is the model provider.
 """
 
 from __future__ import annotations
@@ -53,7 +71,10 @@ class Sample:
 
 @dataclass(frozen=True, slots=True)
 class Moments:
-    """Decayed sums of samples (x, y), from which a regression line and its variance follow."""
+    """The sums of samples (x, y) that a least-squares line needs. Statistics calls them *moments*.
+
+    The sums decay. They give the line and its uncertainty, so the samples themselves need not be stored.
+    """
 
     n: float = 0.0
     """The number of samples."""
@@ -100,7 +121,9 @@ class Ended:
     failed: float = 0.0
     """The runs that failed."""
     usual_seconds: Sample | None = None
-    """The mean run time before a shared bottleneck, kept while its slow runs still distort the measured mean."""
+    """The mean run time before a bottleneck that all pods share, such as a database, made runs slow. It is kept while
+    those slow runs still distort the measured mean.
+    """
 
 
 @dataclass(frozen=True)
@@ -115,8 +138,9 @@ class Work:
     queued: float
     """The runs that wait for a worker. They include recently rejected runs, because clients retry those."""
     sustained_load: float
-    """The sustained load: the mean of the last scrapes, or a significant jump above it. It excludes the queue of a
-    surge, which is gone once new pods have worked it off."""
+    """The load that is expected to last: the mean of the last scrapes, or a higher value after a significant jump. It
+    excludes the long queue of a `surge`, which is gone once new pods have worked it off.
+    """
     forecast_load: float
     """The load that is forecast for the time when new pods are ready. It exceeds `sustained_load` only during a surge
     and while the runs of the surge last."""
@@ -195,7 +219,7 @@ class PodLimit:
     max_workers: float = 1000.0
     """The cap. Kills lower it by a share, and completed runs raise it again. The default stands for no cap."""
     kill_budget_runs: float = 0.0
-    """The kill budget: the runs that OOM kills may still abort before the cap is lowered."""
+    """The runs that OOM kills may still abort before the cap is lowered. A rare kill thus costs no workers."""
     killed_at: float = 0.0
     """The time of the last kill that has been counted; 0 if there was none."""
     cut_at: float = 0.0
@@ -250,7 +274,9 @@ class Utilization:
     lowest: float | None = None
     """The utilization that runs do not cause: about the lowest one that has been measured."""
     blamed: tuple[float, float] | None = None
-    """The runs per pod and the utilization for which pods were added, until the effect of those pods is known."""
+    """The runs per pod and the utilization at the time when pods were added to relieve this resource. They are kept
+    until the effect of those pods is known, which shows whether the runs were really the cause.
+    """
     full_at: float | None = None
     """The runs per pod that would use all of the resource; None unless that is within reach."""
 
@@ -268,25 +294,29 @@ class Capacity:
     proven_concurrency: float = 0.0
     """The highest concurrency that has been shown to be harmless; 0 before the first observation of the load."""
     proof: tuple[float, ...] = ()
-    """For each of `cohort.LEVELS`, the evidence that runs above it are no slower, as a log likelihood ratio."""
+    """For each of `cohort.LEVELS`, the evidence that runs above it are no slower, as a log likelihood ratio. A positive
+    value speaks for that, and a negative one against it.
+    """
     assumed_concurrency: float | None = None
     """The concurrency that is trusted without proof; None for the default."""
     doubted_at: float = 0.0
     """Unused. It remains a key of the stored state and of decision records."""
     mixed_until: float = 0.0
-    """Cohorts that start earlier contain runs of the previous image; 0 if nothing was learned about one."""
+    """After a release, the time until which cohorts may contain runs of the previous version, and are ignored. It stays
+    set afterwards, and is 0 unless a release has replaced pods whose capacity had been measured.
+    """
     ceiling: int | None = None
-    """The concurrency above which a pod only gets slower, according to the curves."""
+    """The concurrency ceiling that the run durations in `curve` and `long_curve` show; None if they show none."""
     curve: Curve = Curve()
     """How the duration of all runs depends on concurrency."""
     long_curve: Curve = Curve()
     """The same without the quick runs, which can hide a ceiling. It is empty until there have been quick runs."""
     knee: Knee = NO_CALLS
-    """What the open provider calls show about the ceiling."""
+    """What the open provider calls show about the ceiling. Their number stops rising with the runs at that point."""
     pause: Sample | None = None
-    """When the exploration of a higher concurrency last stopped, and for how many seconds."""
+    """When the operator last stopped trying a higher concurrency (`at`), and for how many seconds (`value`)."""
     accepted: Sample | None = None
-    """When a gate last reported that its agent refuses runs, and above which concurrency."""
+    """When a gate last reported that its agent refuses runs (`at`), and above how many concurrent runs (`value`)."""
     accepted_seconds: float = 0.0
     """For how long `accepted` stays valid after its last report."""
     cpu: Utilization = Utilization()
@@ -296,7 +326,7 @@ class Capacity:
     has_cohort_counters: bool | None = None
     """Whether the pods export the cohort counters, as gates and client libraries do; None until that is known."""
     horizon_seconds: int | None = None
-    """The time after its admission at which the pods count a run (see `cohort`); None for their default."""
+    """The horizon that the pods should use; None for their default."""
     version: str = ""
     """The `Target.version` that this was learned for. Older operators stored only the image."""
 
@@ -312,10 +342,11 @@ class LatencyLimit:
 
 @dataclass(frozen=True)
 class Backlog:
-    """The test of whether more pods help a service whose runs pile up.
+    """The test of whether more pods help a service whose runs have become slow and pile up, which is a *backlog*.
 
-    They do not if all pods share the bottleneck, such as a database. *Goodput* is the number of successful runs per
-    second. See `estimators.concurrency.bottleneck`.
+    More pods do not help if all pods share the bottleneck, such as a database. The operator therefore adds pods, and
+    checks whether the *goodput*, the number of successful runs per second, rises. It may also set a *limit* on the
+    concurrent runs of all pods together, to relieve that bottleneck. See `estimators.concurrency.bottleneck`.
     """
 
     at: float
@@ -416,21 +447,26 @@ class ControllerState:
     """Whether the user wrote `spec.replicas` for a mode other than Auto, so that it is applied as is. The API server's
     default and a value left over from Auto mode do not count, so switching the mode keeps the current pods."""
     pending_replica_request: int | None = None
-    """A lower replica count that the user requested for stateful pods, and that the load has not allowed yet."""
+    """A lower replica count that the user has requested for pods that keep state in memory, and that the load has not
+    allowed yet.
+    """
     stopped: bool = False
     """Whether the Deployment was scaled to zero by hand. It stays there until the user sets another count."""
     initial: InitialValues | None = None
     """The last processed initial values. When one changes, tuning restarts once from it."""
     reporting_image: str | None = None
-    """The image of a queue worker whose pods have exported their runs; None if they never have."""
+    """For pods that take jobs from a message broker, the image with which they have exported their runs; None if they
+    never have. If pods with this image stop exporting runs, their metrics count as missing.
+    """
 
     known_since: float | None = None
     """Since when the load has been known without interruption; None if it is not known now."""
     partial_since: float | None = None
     """Since when only a part of the load has been known; None if that is not the case now."""
     recalled_since: float | None = None
-    """The start of the history that the operator read from Prometheus when it restarted. It shows that rates cover
-    their full window. It is None after the next gap in the metrics."""
+    """After a restart, the time since which the replayed metrics from Prometheus show the load without a gap. A rate
+    over several minutes is reliable only if the metrics are at least that old. It is None after the next gap.
+    """
     blind_observations: int = 0
     """The number of consecutive observations without even a lower bound of the load."""
     upstream_bad_since: float | None = None
@@ -478,7 +514,7 @@ TRANSIENT_FIELDS = (
     "cohort",
     "recent_runs",
 )
-"""The fields that are not stored. After a restart, they are rebuilt from Prometheus or start empty."""
+"""The *transient* fields, which are not stored. After a restart, they are rebuilt from Prometheus or start empty."""
 
 
 def with_transient_fields(state: ControllerState, source: ControllerState) -> ControllerState:

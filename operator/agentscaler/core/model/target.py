@@ -2,6 +2,11 @@
 
 Start with `Target`, at the end of this file. The classes before it are its parts. The operator fills them in before
 each decision, so that the core needs no Kubernetes client. All points in time are Unix times in seconds.
+
+Terms:
+
+- A *conflict* means that another controller, such as an HPA, also writes the replica count.
+- A service *sleeps* if the operator has removed its last pod because it is unused. A request *wakes* it.
 """
 
 from __future__ import annotations
@@ -104,7 +109,7 @@ class Target:
     """The termination grace period: the time that a terminating pod has to finish its runs."""
     pods: tuple[Pod, ...] = ()
     restart_delivery: bool = False
-    """Whether new settings reach the pods only through a restart."""
+    """Whether new settings reach the pods only through a restart, for example in an environment variable."""
     restart_due_at: float | None = None
     """The earliest time of the next restart, if pods receive their worker count in an environment variable."""
     adopted: bool = False
@@ -118,7 +123,8 @@ class Target:
     sized_by_us: bool = False
     """Whether the operator alone wrote the current replica count."""
     put_to_sleep: bool = False
-    """Whether the workload has no replicas because an operator put it to sleep, perhaps for an earlier object."""
+    """Whether the workload has no replicas because an operator put it to sleep, perhaps for an earlier AgentDeployment.
+    """
     old_ready_replicas: int = 0
     """Ready pods of older ReplicaSets. In a rollout they keep serving, and their ReplicaSets share any scale-out."""
     cannot_create_pods: bool = False
@@ -126,13 +132,16 @@ class Target:
     image: str = ""
     """Image of the agent container in the pod template; empty if it is not known."""
     worker_gate: bool = False
-    """Whether the pods have a gate without an inbound port. Such a gate sees no runs, and does not delay SIGTERM."""
+    """Whether the pods take jobs from a message broker, and have a gate only for their model calls. Such a gate has no
+    inbound port, so it sees no runs, and does not delay SIGTERM.
+    """
     ignores_readiness: bool = False
     """Whether the controller may remove a ready pod before one that has not started, as a StatefulSet does."""
     workers_pending: bool = False
     """Whether some pods have not yet reported the worker count that a scale-in relies on.
 
-    The operator checks this only when a decision would scale in, and then decides again.
+    A scale-in may count on each remaining pod having more workers. The operator checks this field only when a decision
+    would scale in, and then decides again with the result.
     """
     pod_runs_unknown: bool = False
     """Whether the runs of some ready pod are unknown, so that the idlest pods cannot be chosen for removal.
@@ -145,8 +154,9 @@ class Target:
     standby: Standby | None = None
     """The gate that holds requests while the service sleeps; None for a service that never does."""
     pod_memory: tuple[PodMemory, ...] | None = None
-    """The memory of all pods, including terminating ones. It is None unless a leak is near its deadline or may be
-    hidden by a larger pod."""
+    """The memory of each pod, including terminating ones. Reading it takes extra queries, so it is None unless a
+    leaking pod may soon have to be replaced, or a larger pod may hide a leak.
+    """
     cpu_request_cores: float | None = None
     """The CPU request in the pod template. It is only compared with the recommended size."""
     memory_request_bytes: int | None = None

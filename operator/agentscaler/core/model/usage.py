@@ -1,4 +1,8 @@
-"""The memory and CPU that the pods of one image have used. `estimators.memory.usage` measures them."""
+"""The memory and CPU that the pods of one image have used. `estimators.memory.usage` measures them.
+
+`explanation.pod_size` turns these measurements into a recommendation for the container's requests and limits. For
+example, a `peak_cores` of 0.4 leads to a CPU request of 15 % more, or 460m.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,9 @@ class Usage:
     grown_seconds: float = 0.0
     """The value of `seconds` at that time. The difference shows for how long memory has stopped growing."""
     floors_bytes: tuple[float, ...] = ()
-    """The lowest memory of the largest pod in each of the last few periods. The last period is in progress."""
+    """The lowest memory of the largest pod in each of the last few periods, of which the last is in progress. If these
+    values keep rising, the pods may be leaking.
+    """
     plateau_bytes: float = 0.0
     """The memory at which growth that looked like a leak has ended; 0 if none has."""
 

@@ -1,4 +1,8 @@
-"""Two helpers that make a decision on frozen values fast: a cheap copy, and the reuse of a function's last result."""
+"""Two helpers that make a decision on frozen values fast: a cheap copy, and the reuse of a function's last result.
+
+The core never changes a value. It makes a changed copy instead, and many of its rules compute the same intermediate
+result. The operator makes a decision for each service every few seconds, so both costs add up.
+"""
 
 from __future__ import annotations
 

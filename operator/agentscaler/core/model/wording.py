@@ -1,4 +1,8 @@
-"""Numbers in messages: rounding, and nouns that agree with their number."""
+"""Numbers in messages: rounding, and nouns that agree with their number.
+
+The core uses these functions for the texts that users read in the status and in `agentscaler explain`. For example,
+`counted(1, "replica")` is "1 replica", and `counted(12.4, "run")` is "12 runs".
+"""
 
 from __future__ import annotations
 

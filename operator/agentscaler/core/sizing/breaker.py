@@ -1,10 +1,15 @@
-"""When should the circuit breaker open, and for how long? The cost of an open breaker decides the direction.
+"""When should the circuit breaker open, and for how long?
+
+A pod's circuit breaker *opens*, and stops calling the model provider, when the share of failed calls reaches a
+threshold. This module tunes that threshold and the open time. The right direction depends on what an open breaker
+costs:
 
 - A gate's breaker holds calls and closes on the first success. It should open early while the provider is unreliable.
 - An agent's own breaker fails every run while it is open. It should open late and try again soon.
 
-Invariant: a breaker has either its initial values or those for a failing provider. Rates lag by a minute, so the end of
-a wave of errors looks like a partial outage. A breaker that followed the rates would therefore keep changing.
+Invariant: a breaker has one of only two sets of values, the initial ones or those for a failing provider. The values do
+not follow the measured share of failed calls. That share is an average over the last minute, so it passes through every
+intermediate value after a wave of errors, and the breaker's settings would keep changing.
 
 Example: the threshold may be 20 to 80 %, and starts at 50 %. When calls fail, a gate's breaker gets 20 % and an agent's
 own gets 80 %. Both return to 50 % after the provider has been healthy for 15 minutes.
@@ -56,6 +61,7 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     breaker = _with_first_values(proposal.settings.breaker, initial)
     proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, breaker, Reason.INITIAL, "initial values")
     if ctx.state.upstream_bad_since is None:
+        # The provider, or *upstream*, is not known to be failing.
         return _reset_after_recovery(ctx, proposal, initial)
     return _adapt_to_failures(policy, proposal)
 

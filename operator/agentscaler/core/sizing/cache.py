@@ -1,8 +1,12 @@
 """How large should a pod's cache be, and how long should it keep an entry?
 
-The cache gets the memory that runs do not need. That memory is free, so a cache that evicts entries grows without
-having to show a benefit. It may be unable to show one: a job that repeats gets no hit until all of its entries fit and
-last. For the same reason, the TTL rises to its maximum if many entries expire.
+The cache gets the memory that runs do not need. That memory costs nothing, so a cache that evicts entries grows even if
+it has had no hits yet. Waiting for hits would not work: a batch job that repeats the same calls gets no hit until the
+cache holds all of its entries, and keeps them until the next repetition. For the same reason, the TTL (the age at which
+an entry expires) rises to its maximum if many entries expire.
+
+The cache is either in the agent's container, where it shares memory with the runs, or in the gate's container
+(`in_sidecar`), where it does not.
 
 Invariant: runs take precedence. The cache shrinks at once if workers need its memory, and grows only in steps.
 
@@ -32,12 +36,13 @@ GROWTH = 2.0
 MIN_CHANGE = 0.1
 """The smallest growth, as a share of the size, that is worth delivering to the pods.
 
-Half of that change is enough to shrink the cache, because a cache that is too large endangers the pod.
+The cache shrinks as soon as it is too large by half of this share, because too large a cache risks an OOM kill.
 """
 SHRINK_MARGIN = 1.5
-"""The largest factor by which a cache shrinks below what the best estimate of the free memory allows.
+"""When the cache shrinks, it keeps at least the estimated free memory divided by this factor.
 
-The margin allows for an error in that estimate. Its bound keeps a very uncertain estimate from emptying the cache.
+A shrinking cache normally gets the pessimistic estimate of the free memory, which allows for an error. If the estimate
+is very uncertain, that could be nothing at all. This lower bound keeps the cache from being emptied.
 """
 EVICTING_SHARE = 0.1
 """The evictions per miss from which the cache grows. An occasional eviction changes nothing."""
@@ -46,13 +51,20 @@ EXPIRING_SHARE = 0.5
 FULL_SHARE = 0.85
 """The share of its size from which a gate's cache counts as full.
 
-A full cache has used up its last growth step, and a gate's cache competes with no worker for memory. It therefore grows
-without waiting for `SETTLED_SECONDS`.
+The wait of `SETTLED_SECONDS` gives a cache the time to fill. A full cache has already done so, and a gate's cache takes
+no memory from the workers. A full cache in a gate therefore grows without that wait.
 """
 
 
 def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Shrink the cache at once if workers need the memory. Otherwise, let it keep the entries that it loses."""
+    """Shrink the cache at once if workers need its memory. Otherwise, raise its TTL or its size if it loses entries.
+
+    The memory that the workers leave has a best estimate and a pessimistic one. The cache shrinks only if it exceeds
+    the best estimate, and grows only up to the pessimistic one. Between the two, its size stays.
+
+    Example: the cache has 200 MiB, and the best estimate of the free memory falls to 150 MiB. If the pessimistic
+    estimate is 120 MiB, the cache gets 120 MiB. If it is only 20 MiB, the cache gets 150 / 1.5 = 100 MiB.
+    """
     policy = ctx.policy.cache
     if policy.mode is Mode.OFF or ctx.is_paused or not ctx.has_setting(SettingName.CACHE):
         return proposal
@@ -106,7 +118,8 @@ def _with_initial_values(cache: Cache, policy: CachePolicy) -> Cache:
     """Return the cache with a first value for its size and its TTL, if they have none yet."""
     filled = map_values(cache, policy, _value_or_initial)
     if policy.in_sidecar and policy.ttl_seconds and cache.ttl_seconds is None:
-        # A gate reports expiry, so its TTL would reach the maximum anyway. A shorter one would only lose entries.
+        # A gate reports expired entries, so the TTL would be raised to its maximum as soon as many expire. Starting
+        # below the maximum would only lose those entries.
         return replace(filled, ttl_seconds=policy.ttl_seconds.start(policy.ttl_seconds.max))
     return filled
 

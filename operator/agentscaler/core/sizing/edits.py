@@ -1,7 +1,8 @@
-"""The user's edits of `spec.tuning` for the cache and the breaker.
+"""How does the user's edit of `spec.tuning` reach a cache or a circuit breaker that the operator has already tuned?
 
-An edit applies at once, and tuning continues from the result. The controller state remembers the initial values of the
-last decision, so that a changed `initial` applies only once.
+The user gives each tuned value a `min`, a `max` and optionally an `initial` value. An edit of these applies at once,
+and tuning continues from the result. The operator remembers the `initial` values that the last decision has seen. A
+changed `initial` therefore applies only once, and does not undo later tuning.
 
 Example: the cache has grown to 256 MiB. If the user changes `initial` to 64 MiB, the cache gets 64 MiB and may grow
 again. If the user lowers `max` to 128 MiB instead, it gets 128 MiB.
@@ -60,7 +61,11 @@ _FIELDS = (
 
 
 def initial_values(ctx: DecisionContext) -> InitialValues | None:
-    """Return the initial values that this decision processes. An edit waits while tuning is paused or stopped."""
+    """Return the `initial` values that the next decision compares the spec with.
+
+    While tuning is paused or the user has scaled the service to zero, these are the old values. An edit from that time
+    then still counts as new when tuning resumes.
+    """
     if ctx.is_paused or ctx.is_stopped:
         return ctx.state.initial
     cache = map_values(Cache(), ctx.policy.cache, lambda bounds, _: bounds.initial)

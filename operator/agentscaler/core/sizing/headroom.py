@@ -1,14 +1,25 @@
-"""How many slots does the load need, including headroom? A *slot* is one worker of one pod, and holds one run.
+"""For how many concurrent runs must all pods together have room?
+
+The answer is counted in *slots*. A slot is one worker of one pod, and holds one run. `replicas` turns the slots into
+pods. They follow from the *sustained load*, which is the running and queued runs of all pods, averaged over the last
+scrapes:
 
     slots = sustained load + reserve + spare slots
 
-The *reserve* is a share of the load. A scale-out starts when the pods no longer have it. The *spare slots* absorb
-random variation, and a scale-out adds them on top. They are one standard deviation of the load. For random arrivals
-that is the square root of the runs, so a large service runs at a higher utilization than a small one.
+The *reserve* is a share of the load. A scale-out starts when the pods no longer have room for the load and the reserve.
+The scale-out then also adds the *spare slots*, which absorb random variation. They are one standard deviation of the
+load. For random arrivals that is the square root of the runs, so a large service runs at a higher utilization than a
+small one.
 
 Invariant: the slots are never fewer than the sustained load.
 
 Example: 100 short runs get a reserve of 3 runs and sqrt(103) = 10 spare slots, which makes 113 slots.
+
+Terms:
+
+- A run is *late* if it waited longer for a worker than the queue-wait objective allows.
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
+- `Work` is the load of all pods together at one scrape: their running and queued runs, and a forecast.
 """
 
 from __future__ import annotations
@@ -31,8 +42,9 @@ RESERVE = 0.03
 RESERVE_WITHOUT_QUEUE = 0.12
 """The reserve, as a share of the load, if there is no queue metric.
 
-Full pods then report no more runs than they have workers, so only the reserve makes the service grow. It must therefore
-exceed the HPA's tolerance of 10 %.
+Without that metric, waiting runs are invisible, so an overloaded service reports only as many runs as it has workers.
+Only the reserve then makes it ask for more pods. The reserve must exceed 10 %, because the HPA's default tolerance
+would skip a smaller change.
 """
 RESERVE_AT_CEILING = 0.25
 """The reserve, as a share of the load, if pods are planned for all the runs that they can serve.
@@ -63,7 +75,10 @@ def required_slots(ctx: DecisionContext, work: Work) -> float:
 
 
 def barely_sufficient_slots(ctx: DecisionContext, work: Work) -> float:
-    """Return the fewest slots with which no scale-out starts. They include the reserve, but no spare slots."""
+    """Return the fewest slots with which no scale-out starts. They include the reserve, but no spare slots.
+
+    If each pod has its own queue, the slots for that case may fall short by the HPA's tolerance of 10 %.
+    """
     return max(_with_reserve(ctx, work), _slots_for_separate_queues(ctx, work) / (1.0 + HPA_TOLERANCE))
 
 
@@ -76,8 +91,9 @@ def with_spare_slots(ctx: DecisionContext, runs: float) -> float:
 def turnover(ctx: DecisionContext) -> float:
     """Return the share of the current runs that end before a new pod is ready, or 1 if the run time is unknown.
 
-    The number of long runs changes slowly, so they need less headroom. If a new pod takes 45 s, the share is 0.99 for
-    runs of 10 s, and 0.07 for runs of 10 minutes.
+    Headroom has to cover changes of the load only until a new pod is ready. If runs are long, few of them end or begin
+    in that time, so less headroom is needed. The formula assumes exponentially distributed run times. If a new pod
+    takes 45 s, the share is 0.99 for runs of 10 s, and 0.07 for runs of 10 minutes.
     """
     run_seconds = ctx.value(SignalName.SERVICE_TIME)
     if not run_seconds:
@@ -89,14 +105,19 @@ def turnover(ctx: DecisionContext) -> float:
 def load_growth(ctx: DecisionContext) -> float:
     """Return the factor by which a rising load is expected to grow until a new pod is ready. It is at least 1.
 
-    The rise is how far the rate of the last minute exceeds that of the last five minutes, less what chance explains.
+    The load is rising if more runs per second have ended in the last minute than in the last five minutes. A count of n
+    random runs varies by sqrt(n), which is a share of 1 / sqrt(n). Twice that share is put down to chance.
+
+    Example: the rate is 12 runs per second, after 10 in the last five minutes, which is a rise of 20 %. A usual minute
+    has 600 runs, so chance explains 2 / sqrt(600) = 8 %. For short runs, the factor is 1.12.
     """
     recent_rate = ctx.value(SignalName.REQUEST_RATE_60)
     usual_rate = ctx.value(SignalName.REQUEST_RATE_300)
     if not recent_rate or not usual_rate:
         return 1.0
     measured_since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
-    if ctx.now - measured_since < _LONG_RATE_SECONDS:  # A series younger than its window underestimates the rate.
+    if ctx.now - measured_since < _LONG_RATE_SECONDS:
+        # Prometheus underestimates the five-minute rate of a younger series, which would look like a rising load.
         return 1.0
     rise_by_chance = NOISE_SIGMAS / sqrt(RATE_SECONDS * usual_rate)
     rise = max(0.0, recent_rate / usual_rate - 1.0 - rise_by_chance)
@@ -108,6 +129,7 @@ def _with_reserve(ctx: DecisionContext, work: Work) -> float:
     has_queue_metric = SignalName.QUEUE_DEPTH in ctx.observation.signals
     reserve = RESERVE * _headroom_factor(ctx) if has_queue_metric else RESERVE_WITHOUT_QUEUE
     if has_no_slack(ctx):
+        # The pods are planned for all the runs that they can serve, so only additional pods can absorb a burst.
         reserve = max(reserve, RESERVE_AT_CEILING * turnover(ctx))
     return work.sustained_load * (1.0 + reserve)
 
@@ -115,16 +137,25 @@ def _with_reserve(ctx: DecisionContext, work: Work) -> float:
 def _headroom_factor(ctx: DecisionContext) -> float:
     """Return the multiplier for headroom. It is higher after late runs, and lower for long runs.
 
-    The effect of late runs is capped, because a longer stabilization window is the remedy for recurring bursts.
+    Late runs raise the headroom only up to a cap. If bursts keep making runs late, `stabilization` also keeps the pods
+    of one burst for longer, so that the next burst finds them.
     """
     return min(lateness_ratio(ctx), MAX_HEADROOM_FACTOR) * turnover(ctx)
 
 
 def _slots_for_separate_queues(ctx: DecisionContext, work: Work) -> float:
-    """Return the slots at which each pod meets the queue-wait objective on its own, or 0 if the pods share a queue."""
+    """Return the slots at which each pod meets the queue-wait objective on its own, or 0 if the pods share a queue.
+
+    A load balancer that picks pods at random lets runs queue at one pod while another has idle workers. Each pod may
+    then hold fewer runs on average than it has workers.
+
+    Example: a pod with 8 workers may hold 5.2 runs on average, so 100 runs need 19.2 pods. The caller counts in slots,
+    and later divides by the 8 runs per pod, so the result is 19.2 * 8 = 154 slots.
+    """
     workers = sustained_workers(ctx, ctx.current.workers)
     if retests_ceiling(ctx):
-        # With the full headroom, hardly any pod would exceed the ceiling, so it would never be tested.
+        # The ceiling dates from before the last release, and has to be tested again. If pods were sized for it, hardly
+        # any pod would exceed it. They are therefore sized as if they could serve more runs.
         workers = min(ceil(EXPLORATION_STEP * workers) + 1, ctx.applied_workers or workers)
     safe_runs_per_pod = safe_concurrency(ctx, workers)
     if safe_runs_per_pod is None:

@@ -1,10 +1,12 @@
 """How many workers should a pod give up, so that its cache can have their memory?
 
-`workers` gives a pod as many workers as fit beside the smallest cache. The cache cannot just borrow the memory of the
-idle ones, because a burst fills all workers before the cache can shrink. So this module limits the workers instead.
+The runs and the agent's cache share the memory of one container. The module `workers` gives a pod as many workers as
+fit beside the smallest allowed cache, even if most of them are idle. The cache cannot simply use the memory of idle
+workers, because a burst would fill those workers before the operator could shrink the cache. This module therefore puts
+an upper bound on the workers, and `cache` can then use the memory that remains.
 
-Invariant: a pod keeps the workers that the load needs. That need is computed at `replicas.min`, so the cache never
-prevents a scale-in.
+Invariant: a pod keeps the workers that it would need if the service had only `replicas.min` pods. With fewer workers,
+the service would have to keep additional pods just for the sake of the cache.
 
 Example: a pod has 600 MiB for its cache and for runs of 20 MiB each, and the load needs 10 workers. Beside a full cache
 of 200 MiB, the workers grow to 20 instead of 30. If that cache evicts entries, they return to 10, so that it can grow
@@ -46,7 +48,11 @@ class _WorkerDemand(NamedTuple):
 
 
 def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Limit]:
-    """Yield a limit for the workers that the load does not need, if they would take the memory of a cache in use."""
+    """Yield a limit for the workers that the load does not need, if they would take the memory of a cache in use.
+
+    The steps are to find the bytes that the cache needs, then the fewest workers that the load needs, and then the most
+    workers that still leave those bytes free.
+    """
     work = ctx.work
     current_workers = ctx.current.workers
     proposed_workers = proposal.settings.workers
@@ -64,14 +70,16 @@ def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Lim
     new_size = _new_cache_size(ctx, cache_size, cache_bounds, demand.workers)
     if new_size:
         cache_bytes = new_size
-    # Workers are lowered only for a new cache size. Otherwise they just stop growing, until the load needs more.
+    # A pod gives up workers only if the cache is about to get a new size. Otherwise it keeps its current workers, and
+    # the limit only keeps them from growing. If the peak load exceeds the current workers, they may grow to that need.
     keeps_current_workers = not new_size and demand.peak_runs <= current_workers
     fewest_workers = current_workers if keeps_current_workers else demand.workers
     if proposed_workers < fewest_workers:
         return
 
     maximum = _most_workers_beside_cache(ctx, cache_bytes, cache_bounds, fewest_workers, proposed_workers)
-    # The memory estimate is noisy, so workers that suffice do not follow every small gain.
+    # The memory estimate is noisy, so `maximum` varies a little between decisions. If the pod already has enough
+    # workers, a gain of less than 10 % is ignored. Otherwise the setting would keep changing.
     is_small_gain = current_workers < maximum < min(proposed_workers, (1.0 + MIN_CHANGE) * current_workers)
     if is_small_gain and current_workers >= fewest_workers:
         maximum = current_workers
@@ -86,7 +94,10 @@ def _can_trade_workers_for_cache(ctx: DecisionContext) -> bool:
 
 
 def _bytes_in_use(ctx: DecisionContext, cache_size: int) -> float:
-    """Return how much of its size the cache may soon fill."""
+    """Return the bytes that the cache may soon hold: twice its present content, up to its size.
+
+    A cache that stays almost empty thus costs a pod hardly any workers.
+    """
     held_bytes = ctx.value(SignalName.CACHE_BYTES)
     if held_bytes is None:
         # Without a series, the agent has no cache. If the query has failed, the cache may well be full.
@@ -98,7 +109,13 @@ def _bytes_in_use(ctx: DecisionContext, cache_size: int) -> float:
 
 
 def _worker_demand(ctx: DecisionContext, work: Work, proposed_workers: int) -> _WorkerDemand:
-    """Return the demand of the current and the recorded load. It includes the workers that the user has asked for."""
+    """Return the workers that one pod needs if the service has only its minimum of replicas.
+
+    They cover the highest recent load, twice the median load, and the initial workers.
+
+    Example: all pods together had a median of 12 runs and a peak of 20, and `replicas.min` is 2. One pod needs 10
+    workers for the peak, and 2 * 6 = 12 for the usual load, so the result is 12.
+    """
     policy = ctx.policy
     fewest_pods = max(policy.replicas.min, 1)
     loads = [work.forecast_load, work.load, *(sample.value for sample in ctx.state.slot_history)]

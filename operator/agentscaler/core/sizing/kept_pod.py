@@ -1,11 +1,15 @@
 """Is the growth of memory really a leak? One old pod is kept to find out.
 
-Memory that levels off, such as a cache of fixed size, looks like a leak until it does. If every pod were replaced in
-time, none would ever show that. The first old pod therefore stays beside its successor, until it is close to its
-memory limit. If it reaches that deadline, the leak is *proven*, and no further pod is kept.
+This module is a part of the replacement of leaking pods (see `replacement`). That works in *rounds*: the operator adds
+a new pod, the *successor*, and removes the old pod once the successor is ready.
 
-The successor already runs, so removing the kept pod is a plain scale-in. It needs no node, no free replica below the
-maximum, and no metrics.
+Memory that will level off, such as a cache of fixed size, looks like a leak until it does. If the operator replaced
+every pod early, no pod would live long enough to show that its growth ends. The first old pod therefore stays beside
+its successor, as the *kept pod*. Its *deadline* is the time at which it will be close to its memory limit. If the pod
+still grows until then, the leak is *proven*, and no further pod is kept.
+
+Keeping the pod that long is safe, because its successor already runs. Removing the kept pod is a plain scale-in, which
+does not have to wait for a new pod to start.
 
 Example: the load needs 3 pods. The first round adds a fourth and does not drain the old pod. At the deadline, the count
 returns to 3 and that pod goes.
@@ -31,7 +35,7 @@ from agentscaler.core.sizing.replacement_round import (
 def keep_instead_of_draining(
     ctx: DecisionContext, leak: Leak, progress: Progress, proposal: Proposal
 ) -> tuple[Leak, Progress]:
-    """Keep the first pod of a round that is about to drain it, if the growth has not been tested yet.
+    """If a round is about to remove its old pods, keep the first of them, unless a kept pod is not needed.
 
     Args:
         ctx: The context.
@@ -88,14 +92,16 @@ def hold_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Prop
     is_scale_out = proposed_replicas > current
     if is_scale_out or not 0 < proposed_replicas < with_successor:
         return proposal
-    # This adds a replica only at the user's minimum, where the kept pod could not be removed otherwise.
+    # An ordinary scale-in would take the extra pod, so the count is held at one above the need. Normally that only
+    # keeps a pod that already runs. At the user's minimum, a replica is added, because removing the kept pod later
+    # would otherwise take the service below that minimum.
     replicas = with_successor if current <= bounds.min else min(with_successor, current)
     why = f"pod {leak.kept_pod} stays beside its successor, to show whether its memory levels off"
     return override_replicas(proposal, replicas, why)
 
 
 def should_be_removed(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> bool:
-    """Return whether the kept pod goes now, whatever the load is."""
+    """Return whether the kept pod has to be removed now, even if the load would keep it."""
     if not leak.kept_pod or ctx.target.pod_memory is None:
         return False
     is_due = ctx.now >= leak.kept_until or _blocks_other_rounds(ctx, proposal)
@@ -112,7 +118,10 @@ def remove(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak, 
 
 
 def _blocks_other_rounds(ctx: DecisionContext, proposal: Proposal) -> bool:
-    """Return whether the kept pod takes the last replica, which the replacement of other pods needs."""
+    """Return whether the kept pod prevents the replacement of other leaking pods.
+
+    A round needs room for one more replica below the user's maximum. The kept pod may occupy that room.
+    """
     maximum = ctx.policy.replicas.max
     is_at_maximum = ctx.target.replicas >= maximum
     load_needs_fewer = (proposal.needed or 0) < maximum

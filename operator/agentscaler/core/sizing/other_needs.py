@@ -1,11 +1,19 @@
-"""The replicas that something other than the pods' running and queued runs requires, each with its explanation.
+"""How many replicas does the service need for other reasons than the running and queued runs of its pods?
 
-- *External demand* is work that those runs do not include: jobs in a broker's queue, requests that the standby holds
-  for a sleeping service, and runs that continue in the background after their response.
-- The *objectives* for latency, errors and memory can need more pods than the load fills.
-- Pods of *unknown capacity* get little more load than they have been seen to serve.
+There are three such reasons:
 
-These needs are counted in pods. `replicas` proposes the highest of them if it exceeds the need of the load.
+- *External demand* is work that those runs do not include. It consists of jobs in a message broker's queue, of runs
+  that continue in the background after their response, and of requests that wait for a service without pods. Those
+  requests wait in the *standby*, a gate without an agent.
+- The user's *objectives* for latency, errors and memory can need more pods than the load fills.
+- Pods have an *unknown capacity* if neither their metrics nor the user say how many runs one pod can serve. The service
+  then gets enough pods that each has little more load than a pod has been seen to serve.
+
+Each reason has one function that returns a replica count, and one that explains the count to the user. The module
+`replicas` proposes the highest of these counts if the running and queued runs need fewer pods.
+
+Example: the runs need 3 pods. A broker holds 50 jobs, and the user has set a target of 10 jobs per pod. The service
+gets 5 pods.
 """
 
 from __future__ import annotations
@@ -37,10 +45,12 @@ def external_replicas(ctx: DecisionContext) -> int | None:
     """Return the replicas for the external demand, or None if the service has a queue whose length is unknown."""
     jobs_per_pod = ctx.policy.replicas.external_target
     if jobs_per_pod is not None:
+        # The user has configured a broker's queue, and the jobs that one pod handles.
         jobs = queue.demand(ctx)
         return None if jobs is None else replicas_for(jobs, jobs_per_pod, minimum=0)
     standby = sleep.standby(ctx)
     if standby.request:
+        # The service has no ready pod, and a request has arrived at the standby.
         return replicas_for(standby.held_runs, planned_runs(ctx, ctx.current.workers))
     background_slots = background.runs(ctx) * (1.0 + background.HEADROOM)
     return replicas_for(background_slots, background_runs_per_pod(ctx), minimum=0)
@@ -74,6 +84,8 @@ def objective_replicas(ctx: DecisionContext) -> int:
 def explain_objective(ctx: DecisionContext, replicas: int) -> Need:
     """Explain the result of `objective_replicas`."""
     replicas_text = counted(replicas, "replica")
+    # `experiment` tests whether more pods meet the latency or error objective. A higher count than its own is for
+    # memory.
     is_for_memory = experiment.replicas(ctx) < replicas
     if is_for_memory:
         why = f"no worker limit protects a pod, so the memory of the runs needs {replicas_text}"
@@ -113,6 +125,6 @@ def explain_unknown_capacity(ctx: DecisionContext, replicas: int) -> Need:
 
 
 def explain_pile_up(replicas: int) -> Need:
-    """Explain the result of `bottleneck.pile_up_replicas`."""
+    """Explain the pods that `bottleneck.pile_up_replicas` adds because slow runs pile up in the agent."""
     why = f"runs take far longer than usual, so the operator tests whether {counted(replicas, 'replica')} help"
     return Need(replicas, Reason.DEMAND, why)

@@ -1,4 +1,8 @@
-"""A decision in progress: the value that the load needs for each setting, and what the limits make of it.
+"""A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
+
+`decide` passes one proposal through all sizing functions. Each function sets the value that the load needs. Then
+`apply_limits` applies the *limits*, which are lower or upper bounds with a cause that the user is shown. The *binding
+limit* is the one that has determined the final value. `agentscaler explain` prints it.
 
 Example: the load needs 3 replicas, stabilization keeps 8, and the user's maximum is 6. `apply_limits` moves the value
 from 3 to 8 and then to 6, because the later limit wins. It records the maximum as the binding limit, and stabilization
@@ -33,7 +37,7 @@ class Proposal:
     needed: int | None = None
     """The replicas that the load needs before any limit applies; None if that is unknown."""
     limits: tuple[Limit, ...] = ()
-    """Low-priority limits from the sizing functions. The limits of the guards override them."""
+    """Limits from the sizing functions, such as stabilization. Those of `constraints.guards` override them."""
     binding_limits: tuple[BindingLimit, ...] = ()
     """For each setting, the limit that determined its value, followed by those that would do so without it."""
     applied_limits: tuple[Limit, ...] = ()
@@ -102,7 +106,11 @@ def _clamps(value: int, limits: list[Limit]) -> Iterator[_Clamp]:
 
 
 def _binding_limits(proposed_value: int, limits: list[Limit], clamps: list[_Clamp]) -> Iterator[BindingLimit]:
-    """Yield the binding limit, then the limit that would bind without it, and so on until none is left."""
+    """Yield the binding limit, then the limit that would bind without it, and so on until none is left.
+
+    The user thus sees in advance what would hold the setting next. In the module's example, raising the maximum of 6
+    would give 8 replicas and not 3, because stabilization would then bind.
+    """
     while clamps and clamps[-1].value != proposed_value:
         last_clamp = clamps[-1]
         binding = _strongest_limit(proposed_value, limits, last_clamp)

@@ -1,13 +1,19 @@
 """The replacement of leaking pods: add replicas, wait until they are ready, then scale in by removing the old pods.
 
-The operator writes only the replica count and deletion costs. It therefore needs no permission to delete pods, and an
-old pod drains as in any scale-in. This module decides whether a replacement may proceed. Two others carry it out:
+A pod that leaks memory is OOMKilled sooner or later, which aborts its runs. If the user allows it, the operator
+replaces such a pod in time. It writes only the replica count and the pods' *deletion cost*, the annotation that tells a
+ReplicaSet which pod to remove first. The operator therefore needs no permission to delete pods, and the old pod
+finishes its runs as in any scale-in.
+
+This module decides whether a replacement may proceed. Two others carry it out:
 
 - `replacement_round` replaces one or several pods together, which is a *round*.
-- `kept_pod` lets the first old pod stay beside its successor, to see whether its memory levels off after all.
+- `kept_pod` lets the first old pod stay beside its replacement, to see whether its memory levels off after all. That
+  old pod is the *kept pod*.
 
-Invariant: the capacity never falls below what it was before the round. The constraints that delay a scale-in because
-of the load therefore do not apply. The user's bounds, pauses and modes do.
+Invariant: the service never has fewer ready pods than before the round. Removing the old pods therefore need not wait
+for the stabilization window, or for other rules that keep pods for the load. The user's bounds, pauses and modes still
+apply.
 
 Example: one of 3 pods nears its memory limit. The count becomes 4. When the new pod is ready, the count returns to 3,
 and the decision names the old pod as the one to remove.
@@ -38,6 +44,7 @@ def pod_memory_lookback(policy: Policy, state: ControllerState) -> float | None:
     leak = state.leak
     if leak is not None and (leak.is_urgent or leak.kept_pod or state.replacement):
         return lookback_seconds(leak)
+    # Leak detection usually watches only the largest pod. It watches each pod if the largest could hide another's leak.
     tracks_each_pod = state.climb.pods is not None
     return 0.0 if tracks_each_pod else None
 
@@ -81,6 +88,7 @@ def replace_leaking_pod(ctx: DecisionContext, proposal: Proposal) -> tuple[Decis
 def _cancels_round(ctx: DecisionContext) -> bool:
     """Return whether something prevents a replacement, or takes precedence over it."""
     is_rolling_out = ctx.target.old_ready_replicas > 0  # A rollout replaces every pod anyway.
+    # The two differ only if the user has just edited `spec.replicas`.
     has_new_replica_request = ctx.current != ctx.live
     return bool(obstacle(ctx)) or is_rolling_out or has_new_replica_request
 
@@ -98,8 +106,9 @@ def _advance(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak
         if replacement is None:
             return leak, Progress(None, proposal)
         if not leak.kept_pod:
-            # Once the pods differ in age, the largest one shows no long climb. The growth that `begin_round` has found
-            # in single pods confirms the leak instead.
+            # A leak is forgotten unless it is confirmed from time to time. The usual confirmation is a long rise in the
+            # memory of the largest pod. Replacements interrupt that rise, because they keep removing the largest pod.
+            # `begin_round` has just found growth in single pods, so that counts as the confirmation.
             leak = replace(leak, seen_at=ctx.now)
     progress = continue_round(ctx, replacement, proposal)
     return kept_pod.keep_instead_of_draining(ctx, leak, progress, proposal)

@@ -1,4 +1,7 @@
-"""One round of the replacement of leaking pods.
+"""One *round* of the replacement of leaking pods: the operator replaces one or several pods together.
+
+The module `replacement` calls this one in each decision while a memory leak is known. An *old pod* is a leaking pod
+that must be gone before it runs out of memory. To *drain* a pod is to remove it and let it finish its runs.
 
 A round has four steps:
 
@@ -9,8 +12,9 @@ A round has four steps:
 
 The state does not say which step is next. That follows from the live pods, so a restarted operator resumes the round.
 
-Example: three pods have time left for 1.5, 1.8 and 2 rounds. One pod per round would be too slow for the third, so the
-first round replaces two.
+Rounds follow one another, so a pod's remaining time is counted in rounds. Example: three pods have time left for 1.5,
+1.8 and 2 rounds. With one pod per round, the third would be gone only after 3 rounds. The first round therefore
+replaces two pods.
 """
 
 from __future__ import annotations
@@ -31,7 +35,8 @@ from agentscaler.core.sizing.proposal import Proposal
 MIN_OWN_GROWTH = 0.3
 """The share of the leak's predicted growth that a pod's own memory must show before the pod is replaced.
 
-It spares a pod that is large but no longer grows. It is well below 1, because pods leak at different rates.
+A pod that is large but no longer grows is thus not replaced. The share is well below 1, because pods leak at different
+rates.
 """
 RECOVERED_SHARE = 0.7
 """The share of its earlier memory below which a pod has recovered, which cancels the round.
@@ -100,7 +105,14 @@ def _candidates(ctx: DecisionContext, leak: Leak, pods: tuple[PodMemory, ...]) -
 
 
 def _pods_per_round(candidates: list[_Candidate]) -> int:
-    """Return the fewest pods to replace at once with which every pod is gone in time, or 0 if all can still wait."""
+    """Return the fewest pods to replace at once with which every pod is gone in time, or 0 if all can still wait.
+
+    The candidates are replaced in order of urgency. The pod at position n is gone only when n pods have been replaced.
+    If it has r rounds left, each round must therefore replace n / r pods. The result is the highest such number.
+
+    In the module's example, the first pod can wait. The second needs 2 / 2 = 1 pod per round, because its 1.8 rounds
+    are rounded up. The third needs 3 / 2, which is rounded up to 2.
+    """
     pods_per_round = 0
     for position, candidate in enumerate(candidates, start=1):
         # With one pod per round, this pod would be gone after `position` rounds.
@@ -119,10 +131,12 @@ def continue_round(ctx: DecisionContext, replacement: Replacement, proposal: Pro
     pods_by_name = {pod.name: pod for pod in pods}
     old_pods = [pods_by_name[name] for name in (replacement.pod, *replacement.others) if name in pods_by_name]
     if any(pod.terminating for pod in old_pods):
+        # Step 4: the scale-in has happened.
         return Progress(_wait_for_drain(ctx, replacement), proposal)
 
     first_pod = pods_by_name.get(replacement.pod)
     if first_pod is None or _has_recovered(first_pod, replacement):
+        # The old pod has gone or has freed its memory, so the round is over.
         return Progress(None, proposal)
     final_replicas = _replicas_after_round(ctx, replacement, proposal)
     if final_replicas >= ctx.policy.replicas.max:  # No replica is left for a new pod.
@@ -153,7 +167,8 @@ def _replicas_after_round(ctx: DecisionContext, replacement: Replacement, propos
     if is_scale_out:
         for_load = proposed_replicas
     else:
-        # Even if the load needs the maximum, an old pod still has to go.
+        # The result stays one below the user's maximum, which leaves room for one new pod. Otherwise a service whose
+        # load needs the maximum could not finish the round.
         highest_count = bounds.max - 1
         for_load = min(proposed_replicas, proposal.needed or 0, highest_count)
     return max(replacement.replicas, bounds.min, for_load)
@@ -166,14 +181,20 @@ def _add_or_drain(
     pods: tuple[PodMemory, ...],
     old_pods: list[PodMemory],
 ) -> Progress:
-    """Add the new pods if they are missing, drain the old ones if all others are ready, and otherwise wait."""
+    """Add the new pods if they are missing, drain the old ones if all others are ready, and otherwise wait.
+
+    Example: a round replaces 2 of 5 pods, so `final_replicas` is 5. The first call raises the count to 7. Later calls
+    keep it there until all 7 pods are ready, and then return it to 5 and name the two old pods. If only one new pod can
+    start, the count first falls to 6, and the round replaces only one old pod.
+    """
     current = ctx.target.replicas
     final_replicas = replacement.replicas
     staying_pods = [pod for pod in pods if not pod.terminating]
     # An old pod counts even if it is not ready, because it is the one to be removed.
     ready_pods = sum(pod.ready or pod in old_pods for pod in staying_pods)
 
-    # If only some of the new pods start, as many old ones go. The others wait for the next round.
+    # If only some of the new pods can start, the round shrinks to that number of old pods. The other old pods wait for
+    # the next round.
     have_only_some_started = is_blocked(ctx) and final_replicas < ready_pods < current
     reachable_replicas = ready_pods if have_only_some_started else ctx.policy.replicas.max
     old_pods = old_pods[: reachable_replicas - final_replicas]
@@ -183,13 +204,15 @@ def _add_or_drain(
     is_scale_in_pending = len(staying_pods) > current  # The ReplicaSet has not carried out the last scale-in yet.
     is_memory_known = old_pods[0].held_bytes is not None
     if is_service_known(ctx) and is_memory_known and not is_scale_in_pending:
+        # Step 2: set the count to one additional replica for each old pod.
         can_add_missing_pods = current < replicas_with_new_pods and not is_blocked(ctx)
         if can_add_missing_pods or have_only_some_started:
             pronoun = "their" if replacement.others else "its"
             why = f"{_describe_leak(replacement)}, so {pronoun} replacement starts"
             return Progress(replacement, override_replicas(proposal, replicas_with_new_pods, why))
-        # All pods must be ready, because Kubernetes would remove a pod that is not ready instead of an old one.
+        # Step 3. All pods must be ready, because Kubernetes would remove a pod that is not ready instead of an old one.
         are_new_pods_ready = ready_pods == current and current > final_replicas
+        # Like any scale-in, this one waits until the pods have reported their new workers and their runs.
         is_scale_in_held = ctx.target.workers_pending or ctx.target.pod_runs_unknown
         if are_new_pods_ready and not is_scale_in_held:
             return _drain_added_replicas(ctx, replacement, proposal)

@@ -3,16 +3,31 @@
     scale out to  (load expected when a new pod is ready + one standard deviation) / runs per pod
     scale in to   (highest need of the last minutes + one more standard deviation) / runs per pod
 
-A scale-out starts only when the load no longer fits, so the count does not change between the load that barely fits and
-the scale-in target. If `behavior` is set, its windows and tolerances replace that gap.
+The standard deviation is that of the number of runs, which arrive at random. A scale-out starts only when the current
+pods can no longer hold the load. There is thus a range of replica counts in which nothing changes, so that the count
+does not follow every scrape. If the user sets the HPA's field `behavior`, its windows and tolerances do that instead.
 
 Example: 100 short runs need 113 slots with `headroom`. At 8 runs per pod, that is 15 pods. Twelve pods cannot hold the
 runs and their reserve of 3 %, so they become 15. Thirteen pods can, so they stay. More than 16 pods become 16.
 
-The proposed count divides by a pod's effective workers. Two minimums can exceed it. They are limits, so that `explain`
-names them: one divides by the runs that leave memory for a large run, and one by the runs that a pod is trusted with.
+The proposed count assumes that every worker of a pod can be used, up to the pod's concurrency ceiling. Two lower bounds
+can raise the count. One leaves memory in each pod for an occasional large run. The other gives each pod no more than
+the runs that it is known or assumed to serve at full speed, its *trusted runs*. Both are separate limits, so that
+`agentscaler explain` can name them as the reason for the additional pods.
 
-Invariant: while the load is unknown, the proposal is never below the current count, unless the service may be at zero.
+Invariant: while the load is unknown, this module proposes no scale-in. The exception is a service whose minimum is
+zero, which `scale_to_zero` handles.
+
+Terms:
+
+- A *slot* is one worker of one pod, and holds one run. 15 pods with 8 workers each have 120 slots.
+- The *sustained load* is the number of running and queued runs in all pods together, averaged over the last scrapes.
+- A *surge* is a queue that takes longer to clear than the queue-wait objective allows.
+- The *need* is the number of replicas that the service requires now, before any bound or delay applies.
+- *External demand* is work that the pods' running and queued runs do not include, such as jobs that wait in a message
+  broker.
+- A *limit* is a lower or upper bound on one setting, with a cause that the user is shown.
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
 """
 
 from __future__ import annotations
@@ -82,9 +97,10 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 
 def keep_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Add the unavailable replicas of a stalled rollout to the need.
+    """Add replicas to make up for those that a stalled rollout cannot start.
 
-    A Deployment divides every change among its ReplicaSets, so the broken one keeps a part of the replicas. For
+    A rollout is *stalled* if its new pods do not start, while the old ones keep serving. The Deployment divides every
+    change of the count among its ReplicaSets, so some replicas stay with the broken ReplicaSet and serve nothing. For
     example, a service that needs 6 pods and has 2 unavailable replicas gets at least 8 replicas.
     """
     if not is_rollout_stalled(ctx):
@@ -92,8 +108,10 @@ def keep_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     unavailable = ctx.target.unavailable_replicas
     need = max(proposal.needed or 0, ctx.policy.replicas.min)
     stabilized = max(apply_limits(proposal, SettingName.REPLICAS, ()).settings.replicas, need)
+    # A scale-in keeps the pods that stabilization would keep, plus the unavailable replicas.
     scale_in_minimum = min(stabilized + unavailable, ctx.current.replicas)
-    # Pods that are still starting are unavailable too, so a scale-out adds at most the need again.
+    # Pods that are still starting are unavailable too, so each scale-out would justify the next one. This bound is
+    # therefore at most twice the need.
     scale_out_minimum = need + min(unavailable, need)
     limit = Limit(Cause.STALLED_ROLLOUT, min=max(scale_in_minimum, scale_out_minimum))
     return replace(proposal, limits=(*proposal.limits, limit))
@@ -117,7 +135,8 @@ def _forecast(ctx: DecisionContext, work: Work, workers: int | None) -> _Forecas
     """Return the forecast for pods with this many workers."""
     growth = headroom.load_growth(ctx)
     if ctx.policy.workers.mode is Mode.AUTO and grown_run_bytes(ctx):
-        # Runs that have become larger may grow again, so fewer may fit into a pod by the time that new pods are ready.
+        # Runs have recently begun to use more memory, and that may continue. Pods would then get fewer workers by the
+        # time that new pods are ready, so more pods are requested now.
         growth *= GROWN_FACTOR
     return _Forecast(
         work=work,
@@ -129,7 +148,12 @@ def _forecast(ctx: DecisionContext, work: Work, workers: int | None) -> _Forecas
 
 
 def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: _Forecast, external: Need) -> Proposal:
-    """Propose the highest of all needs, with the limits that raise it further or delay the change."""
+    """Propose the highest of all needs, with the limits that raise it further or delay the change.
+
+    The proposed value is the plain need. Everything that moves the count away from it is a limit, which `decide`
+    applies afterwards. In the module's example with 13 pods, the proposed value is 15, and the limit `STILL_FITS`
+    returns it to 13.
+    """
     current = ctx.current.replicas
     load_need = _load_need(ctx, forecast, external, proposal.settings.workers)
     need, highest_other_need = _with_other_needs(ctx, load_need)
@@ -141,7 +165,8 @@ def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: _Forecast
     need_with_minimums = max(need.replicas, for_planned_runs, for_trusted_runs)
     limits += stabilization.limits_for_load(ctx, forecast.work, need_with_minimums, forecast.planned_runs_per_pod)
 
-    # Missing spare slots alone start no scale-out. With `behavior`, its tolerance has that role instead.
+    # The need includes spare slots for random variation. If only those are missing, the service does not scale out yet.
+    # With the user's `behavior`, its tolerance decides instead which scale-outs are too small.
     may_skip_scale_out = current > 0 and ctx.policy.replicas.behavior is None
     are_other_needs_met = max(external.replicas, highest_other_need, for_trusted_runs) <= current
     if may_skip_scale_out and are_other_needs_met and _load_still_fits(ctx, forecast):
@@ -155,7 +180,8 @@ def _load_need(ctx: DecisionContext, forecast: _Forecast, external: Need, worker
     """Return the need of the pods' runs, or that of the external demand if it is at least as high."""
     replicas = max(replicas_for(forecast.peak_slots, forecast.effective_concurrency), external.replicas)
     is_external = replicas == external.replicas
-    # Any load needs the first replica, so the external demand explains it only if a request has woken the service.
+    # A service normally has one replica anyway, so the message does not attribute that one to the external demand. The
+    # exception is a request that has made a service without pods start one.
     is_first_replica = replicas == 1
     if is_external and (not is_first_replica or external.reason is Reason.WAKING):
         why = external.why
@@ -190,8 +216,10 @@ def _with_other_needs(ctx: DecisionContext, need: Need) -> tuple[Need, int]:
 def _capacity_minimums(
     ctx: DecisionContext, planned_runs_per_pod: int, for_planned_runs: int, for_trusted_runs: int
 ) -> list[Limit]:
-    """Return the two minimums for pods that are sized for fewer runs than they have workers."""
+    """Return the two lower bounds from the module's description, each with the cause that the user is shown."""
     trusted_runs_per_pod = trusted_runs(ctx)
+    # Cohort counters are the metrics with which a gate or a client library can prove that a pod serves more runs. With
+    # them, the extra pods stay only until that proof arrives. Without them, the user is told that they are missing.
     lack_of_proof = Cause.CONSOLIDATION if ctx.state.capacity.has_cohort_counters else Cause.UNMEASURED
     planned_cause = Cause.RARE_RUN if planned_runs_per_pod < trusted_runs_per_pod else lack_of_proof
     return [

@@ -1,13 +1,23 @@
 """How many concurrent runs may the operator count on in one pod?
 
-There are three answers, and each is at most the one before it:
+The module `replicas` divides the load by this number. There are three answers, each at most the one before it:
 
-- `effective_workers` make progress in a full pod. They size the replicas for the load of the moment.
+- `effective_workers` are the runs that a full pod serves without slowing down: its workers, up to its concurrency
+  ceiling. They size the replicas for a short peak.
 - `sustained_workers` leave out the additional workers that a pod gets only during a burst.
 - `planned_runs` also leave memory for an occasional large run. They size the replicas for a load that lasts.
 
 Example: a burst has raised the workers to 100, and no concurrency ceiling is known. All 100 are effective, and the
 usual maximum of 64 are sustained. If only 40 runs leave memory for a large one, a pod is planned for 40.
+
+Terms:
+
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
+- The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed.
+- The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
+  concurrency, from which the operator measures how many runs a pod can serve.
+- Each setting has a *mode*. In Auto mode, the operator applies the value that it computes. In Recommend mode, it only
+  reports that value. In Off mode, it does not tune the setting.
 """
 
 from __future__ import annotations
@@ -29,7 +39,8 @@ def effective_workers(ctx: DecisionContext, workers: int | None) -> int:
 def sustained_workers(ctx: DecisionContext, workers: int | None) -> int:
     """Return the effective workers without those that were added for a burst.
 
-    Those workers end with the burst. Pods that were removed because of them would be needed again at once.
+    The operator takes those workers back when the burst ends. If it had removed pods because of the additional workers,
+    it would have to add those pods again at once.
     """
     effective = effective_workers(ctx, workers)
     policy = ctx.policy.workers
@@ -51,13 +62,16 @@ def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
     runs_beside_large_run = fit_with_outlier(ctx)
     if runs_beside_large_run is None:
         return runs
-    # That estimate rests on a single pod, so it never plans for less than `workers.initial`. OOM kills show whether
-    # that value is too high.
+    # The size of a large run comes from the memory of a single pod, so it is uncertain. It therefore never lowers the
+    # result below `workers.initial`. If that value is too high, OOM kills will lower the workers.
     return min(runs, max(runs_beside_large_run, policy.initial or DEFAULT_WORKERS, policy.min))
 
 
 def background_runs_per_pod(ctx: DecisionContext) -> int:
-    """Return the background runs that one pod is sized for. The tuned workers do not limit such runs."""
+    """Return how many runs that continue after their response one pod is sized for.
+
+    Such a run no longer occupies a worker, so the tuned number of workers says nothing about these runs.
+    """
     policy = ctx.policy.workers
     return max(min(policy.initial or DEFAULT_WORKERS, policy.max), 1)
 

@@ -1,10 +1,16 @@
 """When may the last pod be removed?
 
-Three things allow a minimum of zero replicas: sleep, in which a standby holds new requests, a broker's queue that holds
-new jobs, and a schedule. `replicas` asks this module only if the minimum is zero and there is no external demand.
+A service can have a minimum of zero replicas in three ways:
 
-Invariant: pods whose load is unknown or only partly known never count as idle. If the queue is only partly known, the
-guard `missing_data` keeps the pods.
+- It may *sleep*. A gate without an agent, the *standby*, then holds new requests until a pod has started.
+- It is a *queue worker*, whose pods take jobs from a message broker. The broker holds new jobs.
+- A schedule sets the minimum to zero for certain hours.
+
+The module `replicas` calls this one only if the minimum is zero and there is no *external demand*, which is work such
+as a job in the broker or a request in the standby.
+
+Invariant: pods whose load is unknown or only partly known never count as idle. If the broker's queue is only partly
+known, this module may propose zero replicas, but `constraints.guards.health.missing_data` keeps the pods.
 """
 
 from __future__ import annotations
@@ -48,6 +54,7 @@ def _are_pods_idle(ctx: DecisionContext) -> bool:
         # If the queue is the only source of demand, the empty queue is all the evidence that there can be.
         return ctx.knowledge is Knowledge.EXTERNAL
     if not work.certain or work.load:
+        # Some pod has not reported its load, or there are running or queued runs.
         return False
     if _waits_for_stabilization_window(ctx):
         return not ctx.amount(SignalName.REQUEST_RATE_60)  # Short runs can start and end between two scrapes.
@@ -55,8 +62,9 @@ def _are_pods_idle(ctx: DecisionContext) -> bool:
 
 
 def _waits_for_stabilization_window(ctx: DecisionContext) -> bool:
-    """Return whether the last pod stays for the scale-in window, instead of ten minutes after the last completed run.
+    """Return which of two waits comes before the removal of the last pod.
 
-    That applies to queue workers, and to pods that do not count their completed runs.
+    Normally, the pod stays until no run has ended for ten minutes, and the result is False. Queue workers, and pods
+    that do not count their completed runs, wait for the stabilization window instead, as in any other scale-in.
     """
     return queue.idles(ctx) or ctx.knowledge is Knowledge.EXTERNAL or ctx.has_only_gauge

@@ -1,13 +1,24 @@
 """How much of a change in the needed replicas should the service follow now?
 
-As in an HPA, a scale-in stops at the highest need of a *stabilization window*, and a change within a *tolerance* is
-skipped. If the user sets `behavior`, its windows and tolerances apply. Otherwise the operator chooses them: a scale-out
-has neither, and a scale-in also leaves a second standard deviation of headroom. `history` records the past needs.
+As in an HPA, a scale-in stops at the highest need of the last minutes, the *stabilization window*. A change that is
+smaller than a share of the replicas, the *tolerance*, is skipped. If the user sets the HPA's field `behavior`, its
+windows and tolerances apply. Otherwise the operator chooses them, and a scale-out has no window and no tolerance.
 
-The results are limits of low priority, so that `explain` can name them and every guard overrides them.
+Without `behavior`, a scale-in also leaves more headroom than a scale-out adds: two standard deviations of the load
+instead of one. For runs that arrive at random, one standard deviation is the square root of their number.
+
+The functions here do not change the count themselves. They yield *limits*: lower or upper bounds with a cause, which
+`agentscaler explain` can show. Every rule in `constraints.guards` overrides them. `history` records the past needs.
 
 Example: 20 pods are planned for 8 runs each, and the load has fallen to 40 short runs. Two minutes ago it needed 113
 slots, or 15 pods. The window of 3 minutes keeps those, and sqrt(113) = 11 more slots make it 16 pods.
+
+Terms:
+
+- The *need* is the number of replicas that the service requires now, before any bound or delay applies.
+- A *slot* is one worker of one pod, and holds one run. 15 pods with 8 workers each have 120 slots.
+- A *surge* is a queue that takes longer to clear than the queue-wait objective allows.
+- A run is *late* if it waited longer for a worker than the queue-wait objective allows.
 """
 
 from __future__ import annotations
@@ -63,20 +74,27 @@ class Windows(NamedTuple):
 
 
 def limits_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Limit]:
-    """Yield the limits that keep the count from following every change in the load of the pods."""
+    """Yield the limits that keep the count from following every change in the load of the pods.
+
+    There are four steps: the window, the additional headroom of a scale-in, the tolerance, and pods without a node. In
+    the module's example, the need is 7 pods. The window raises it to 15, and the headroom to 16. If the tolerance is
+    less than a fifth of the 20 pods, the service scales in to 16.
+    """
     current = ctx.current.replicas
     windows = stabilization_windows(ctx)
     highest_need = _highest_need(ctx, need, runs_per_pod, windows.scale_in_seconds)
     window_allows_scale_in = highest_need < current
 
     if window_allows_scale_in and not work.surge:
+        # A scale-in goes down to the highest need in its window.
         stabilized = highest_need
     else:
+        # There is no scale-in. A scale-out goes up to the lowest need in its window, or to `need` without a window.
         lowest_slots = min(map(_sample_value, slots_within(ctx, windows.scale_out_seconds)), default=inf)
         lowest_need = min(need, replicas_for(lowest_slots, runs_per_pod))
         stabilized = max(lowest_need, current)
     if stabilized != need:
-        # While runs are queued, the pods that were requested for them stay even beyond the window.
+        # If the window would allow a scale-in, only the long queue keeps the pods, so the user is told that.
         cause = Cause.WAITING_RUNS if window_allows_scale_in and work.surge else Cause.RECENT_WORK
         yield _window_limit(ctx, cause, need, stabilized, windows)
 
@@ -91,7 +109,10 @@ def limits_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: i
 
 
 def limits_for_queue(ctx: DecisionContext, need: int) -> Iterator[Limit]:
-    """Yield the limits for a need that has no headroom, such as that of a broker's queue."""
+    """Yield the window and the tolerance for a service that is sized by the jobs in a message broker.
+
+    Such a need has no headroom. `scale_to_zero` also uses these limits to delay the removal of the last pod.
+    """
     current = ctx.current.replicas
     if not current:  # A service without pods starts at once.
         return
@@ -118,7 +139,9 @@ def stabilization_windows(ctx: DecisionContext) -> Windows:
             scale_in_seconds=max(behavior.scale_down.stabilization_window_seconds, invisible_seconds),
             scale_out_seconds=behavior.scale_up.stabilization_window_seconds,
         )
-    # One burst with late runs does not show that bursts return, so the window grows only with further episodes.
+    # `lateness_ratio` is above 1 if too many runs were late, and lengthens the window. A longer window helps only if
+    # bursts return, which a single burst does not show. The factor is therefore at most the number of separate times at
+    # which runs were late.
     lateness_factor = min(lateness_ratio(ctx), max(ctx.state.lateness.episodes, 1.0))
     seconds_for_bursts = min(SCALE_IN_WINDOW_SECONDS * lateness_factor, RECENT_SECONDS)
     seconds_for_startup = MIN_WINDOW_STARTUPS * ctx.state.startup.seconds
@@ -194,7 +217,8 @@ def _tolerance(ctx: DecisionContext, *, is_scale_out: bool) -> float:
         return HPA_TOLERANCE if rules.tolerance is None else rules.tolerance
     if is_scale_out:
         return 0.0
-    # These scale-ins are small on purpose, and each has waited for the result of the previous one.
+    # Two tests remove a few pods at a time: whether an objective is still met with fewer pods, and whether pods of
+    # unknown capacity can take more load. A tolerance would skip these small steps, and the tests would never proceed.
     is_planned_step = experiment.removes_pods(ctx) or steps.may_step(ctx)
     if is_planned_step:
         return 0.0
@@ -204,7 +228,8 @@ def _tolerance(ctx: DecisionContext, *, is_scale_out: bool) -> float:
 def _invisible_run_seconds(ctx: DecisionContext) -> float:
     """Return for how long a run can be in progress without showing in the load. The scale-in window covers that time.
 
-    It is 0 if the pods export their runs in flight. Otherwise the load is derived from the runs that have ended.
+    The time is 0 if the pods export their runs in flight. Otherwise the operator derives the load from completed runs,
+    so a run is invisible until it ends. A shorter window could remove pods that only seem to be idle.
     """
     if not ctx.observation.signal(SignalName.IN_FLIGHT).derived:
         return 0.0

@@ -1,12 +1,20 @@
-"""How many workers should a pod have? The workers are its concurrency limit.
+"""How many workers should a pod have? A *worker* is a place for one run, so the workers are a pod's concurrency limit.
 
-An idle worker costs nothing, so a pod gets as many as safely fit, whatever the load is.
+An idle worker costs nothing, so a pod gets as many as safely fit, whatever the load is. Apart from the user's maximum,
+two things bound them: the pod's memory, and its *concurrency ceiling*, the number of concurrent runs above which it
+only gets slower.
 
 Invariant: this module never lowers the workers, and keeps them while the load or the memory per run is unknown. Only
-limits lower them, such as the guard for memory.
+the upper bounds that `decide` applies afterwards lower them, such as those of `constraints.guards.memory`.
 
 Example: a pod has 20 workers. If 30 runs fit into its memory, it gets 30. If 21 fit, it keeps 20, because that gain is
 less than 8 %.
+
+Terms:
+
+- A *surge* is a queue that takes longer to clear than the queue-wait objective allows.
+- Each setting has a *mode*. In Auto mode, the operator applies the value that it computes. In Recommend mode, it only
+  reports that value. In Off mode, it does not tune the setting.
 """
 
 from __future__ import annotations
@@ -40,7 +48,8 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     if policy.mode is Mode.OFF:
         return proposal
     proposal = _with_initial_workers(ctx, proposal)
-    if ctx.target.worker_gate:  # The gate of a queue worker sees no runs, so there is nothing to learn from.
+    if ctx.target.worker_gate:
+        # These pods take jobs from a message broker. No run passes through their gate, so there is nothing to measure.
         return proposal
 
     work = ctx.work
@@ -76,7 +85,9 @@ def _with_initial_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 def _safe_runs(ctx: DecisionContext, runs_in_memory: int) -> int:
     """Return the runs that both the memory and the concurrency ceiling allow a pod to admit."""
-    # After a leak, the conservative estimate stays too low for hours. Workers that the leak cost return regardless.
+    # A memory leak makes the operator lower the workers. It also distorts the estimate of the memory per run, which
+    # stays too pessimistic for hours after the leaking pods are gone. `restorable_workers` lets those workers return
+    # sooner.
     runs = max(runs_in_memory, restorable_workers(ctx))
     return min(runs, worker_cap(ctx) or runs)
 
@@ -84,7 +95,8 @@ def _safe_runs(ctx: DecisionContext, runs_in_memory: int) -> int:
 def _maximum_workers(ctx: DecisionContext, work: Work) -> int:
     """Return the most workers that a pod may get now.
 
-    New pods are the usual answer to a long queue. Only if no pod can be added do the workers use all of `workers.max`.
+    The usual remedy for a long queue is more pods, so the workers normally stay below a lower maximum. They may use all
+    of `workers.max` only in a surge at the maximum of replicas, and only if the agent shows no sign of overload.
     """
     is_out_of_replicas = work.surge and ctx.current.replicas >= ctx.policy.replicas.max
     if is_out_of_replicas and not _may_wait_inside_agent(ctx):
@@ -95,22 +107,27 @@ def _maximum_workers(ctx: DecisionContext, work: Work) -> int:
 def _may_wait_inside_agent(ctx: DecisionContext) -> bool:
     """Return whether slow or failing runs suggest that the agent already has more runs than it can serve."""
     capacity = ctx.state.capacity
+    # The first sign is that runs were slower in fuller pods. The second is that more runs fail than the objective
+    # allows.
     return is_doubtful(capacity.proof, capacity.proven_concurrency) or budget_burns(ctx)
 
 
 def _is_memory_estimate_current(ctx: DecisionContext, work: Work) -> bool:
     """Return whether the memory samples reflect the present runs well enough to add workers."""
     grown = ctx.state.grown
-    is_growth_unconfirmed = grown is not None and not grown.value  # Runs may have become larger.
+    # Pods use more memory than their runs explain, and the new memory per run has not been measured yet.
+    is_growth_unconfirmed = grown is not None and not grown.value
     if is_growth_unconfirmed:
         return False
-    if work.surge:  # Runs are waiting, so any scrape after the last change will do.
+    if work.surge:
+        # More workers are urgent, so one scrape after the last change of the workers or the cache is enough.
         return ctx.scraped_at > ctx.state.tuned_at
 
     # A run may allocate its memory late, so the effect of the last change takes about one run time to show.
     settling_seconds = min(ctx.value(SignalName.SERVICE_TIME) or RATE_SECONDS, RATE_SECONDS)
     shows_last_change = ctx.scraped_at > ctx.state.tuned_at + settling_seconds
-    # After a scale-in, a pod's runs rise before its memory samples do, so runs look smaller than they are.
+    # After a scale-in, the remaining pods get more runs at once, but their memory metrics lag behind. For about a
+    # minute, a run then seems to need less memory than it does.
     has_just_scaled_in = any(change.amount < 0 and ctx.now - change.at < RATE_SECONDS for change in ctx.state.changes)
     return shows_last_change and not has_just_scaled_in
 

@@ -1,5 +1,9 @@
 """Guards: the rules that bound a decision, whatever the load needs.
 
-A *guard* is a function that inspects the context, and yields lower or upper bounds with their cause. To add one, add a
-member to `Cause`, write the guard in the module for its subject, and list it in `priority.GUARDS`.
+The operator first computes what the load needs, and then applies the bounds of all guards. A *guard* is a function that
+inspects the service, and yields lower or upper bounds on a setting, each with a cause that the user is shown. For
+example, one guard forbids a scale-in while metrics are missing.
+
+To add a guard, add a member to `Cause`, write the guard in the module for its subject, and list it in
+`priority.GUARDS`.
 """

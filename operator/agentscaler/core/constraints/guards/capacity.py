@@ -1,4 +1,20 @@
-"""Guards that follow from what the pods can serve: more pods or workers would not help, or fewer may not suffice."""
+"""Guards for cases in which the load alone would give the wrong number of pods or workers.
+
+Sizing assumes that the capacity of a pod is known, and that each added pod or worker serves more runs. The guards here
+bound the result where one of these assumptions fails.
+
+Example: runs queue, and the load asks for 8 pods. An earlier step from 4 to 8 pods completed no more runs, because all
+pods wait for one database. `useless_pods` caps the replicas at 4.
+
+Terms:
+
+- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
+  shown. Limits apply after the settings have been sized for the load.
+- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
+- A *backlog* is a pile-up of runs that have become slow. If more pods then complete no more runs, the pods have a
+  *shared bottleneck*, such as a database.
+- A rollout is *stalled* if the new pods do not start, so that the pods of the old version keep serving.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +35,11 @@ from agentscaler.core.model.state import Backlog
 
 
 def unknown_capacity(ctx: DecisionContext) -> Iterator[Limit]:
-    """Scale in by small steps if only the agent's own metrics show its capacity, and undo a step that does harm."""
+    """Scale in by small steps if only the agent's own metrics show its capacity, and undo a step that does harm.
+
+    Such pods have no gate, and the user has not stated how many runs one of them can serve. A large scale-in could
+    overload them. `estimators.own_metrics.steps` chooses each step, and watches its effect.
+    """
     fewest_replicas = steps.fewest_replicas(ctx)
     if fewest_replicas:
         yield Limit(Cause.SMALL_STEPS, min=fewest_replicas)
@@ -29,7 +49,10 @@ def unknown_capacity(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def scrape_timeouts(ctx: DecisionContext) -> Iterator[Limit]:
-    """Add pods while most scrapes time out. The load is then unknown, so nothing else would add any."""
+    """Add pods while most of Prometheus's scrapes time out.
+
+    An overloaded agent may be too busy to answer a scrape. Its load is then unknown, so no other rule would add pods.
+    """
     trial_replicas = scrapes.trial_replicas(ctx)
     if trial_replicas:
         yield Limit(Cause.SCRAPE_TIMEOUTS, min=trial_replicas)
@@ -38,7 +61,10 @@ def scrape_timeouts(ctx: DecisionContext) -> Iterator[Limit]:
 def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Cap the replicas where more pods would get no traffic or add no throughput, even while runs fail."""
     if is_rollout_stalled(ctx):
-        return  # These limits count serving pods, and many replicas then have none.
+        # The caps below count pods that serve runs. In a stalled rollout many replicas do not, so they would be too
+        # low.
+        return
+    # Clients that keep their connections can leave some pods idle while runs queue at others.
     replicas_with_traffic = reached_replicas(ctx)
     if replicas_with_traffic is not None:
         yield Limit(Cause.UNEVEN_LOAD, max=replicas_with_traffic, reported=True)
@@ -53,9 +79,13 @@ def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def total_concurrency(ctx: DecisionContext) -> Iterator[Limit]:
-    """Divide the limit on total concurrency among the pods, and restore the workers at once when it ends.
+    """Set the workers during a backlog.
 
-    Without such a limit, a shared bottleneck only keeps the workers from growing.
+    An overloaded dependency can complete fewer runs than it would with less load. The operator may then limit the
+    concurrent runs of all pods together, and each pod gets its share as its workers. For example, a limit of 40 runs
+    gives each of 5 pods 8 workers. When the limit ends, the earlier workers return at once.
+
+    If there is a shared bottleneck but no such limit, the workers only stop growing.
     """
     backlog = ctx.state.backlog
     if backlog is None:
@@ -76,7 +106,9 @@ def _cause_of_worker_share(backlog: Backlog) -> Cause:
 def saturation(ctx: DecisionContext) -> Iterator[Limit]:
     """Take back the workers of a burst that has ended, and cap the workers a little above the concurrency ceiling.
 
-    The cap applies even while runs time out.
+    During a burst, a pod may get more workers than their usual maximum. The first limit removes those again, unless the
+    service has its maximum of replicas. The second limit leaves a few workers above the ceiling, so that the operator
+    notices if the ceiling disappears. It applies even while runs time out.
     """
     policy = ctx.policy
     usual_maximum = max_workers_while_scaling(ctx)

@@ -1,6 +1,16 @@
 """Guards for a service in trouble: failing calls or runs, missing metrics, a rollout, and pods that do not start.
 
 In each case the measured load or the replica count is misleading, so these guards mostly keep the current capacity.
+
+Example: a service needs 5 pods when its model provider goes down. Runs hang, and the load soon asks for 30 pods, which
+would only wait for the provider too. `failures` keeps the service at 5.
+
+Terms:
+
+- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
+  shown. Limits apply after the settings have been sized for the load.
+- The *metrics window* is the time that latency quantiles and error ratios cover, 2 minutes by default.
+- A rollout is *stalled* if the new pods do not start, so that the pods of the old version keep serving.
 """
 
 from __future__ import annotations
@@ -25,10 +35,15 @@ Hanging calls occupy workers, and more pods let the other runs proceed. The fact
 
 
 def failures(ctx: DecisionContext) -> Iterator[Limit]:
-    """Hold capacity while provider failures distort the load, or until pods are tested against failing runs."""
+    """Keep the capacity during an outage of the model provider, and for a while when too many runs fail.
+
+    Runs that fail quickly lower the load, and runs that hang raise it. Neither change shows the real demand.
+    """
     replicas_before_outage = ctx.state.replicas_before_outage
     if not replicas_before_outage:
         if budget_burns(ctx):
+            # There is no outage, but more runs fail than the error objective allows. The pods stay until the operator
+            # can test whether more pods help.
             yield Limit(Cause.FAILING_RUNS, min=experiment.held_replicas(ctx))
     elif provider.hides_demand(ctx):
         yield from _outage_limits(ctx, replicas_before_outage)
@@ -37,17 +52,23 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def _outage_limits(ctx: DecisionContext, replicas_before_outage: int) -> Iterator[Limit]:
-    """Keep the pods that the load needed before the outage, and add no capacity for the runs that it holds up."""
+    """Keep the pods that the load needed before the outage, and add no capacity for the runs that it holds up.
+
+    The exception is a partial outage, in which most calls still succeed. A service that needed 5 pods may then grow to
+    4 * 5 = 20, so that hanging runs do not take the workers of those that could succeed.
+    """
     current = ctx.current.replicas
     if provider.is_throttled(ctx):
         cause = Cause.THROTTLED
-        # 429s arrive in waves as breakers open and close, so removed pods would be needed again between the waves.
+        # The provider answers with HTTP 429. Those errors come in waves as circuit breakers open and close. No pod is
+        # removed, because it would be needed again between two waves.
         minimum = current
     else:
         cause = Cause.FAILING_PROVIDER
         minimum = min(replicas_before_outage, current)
     yield Limit(cause, min=minimum)
 
+    # If the gates keep new runs in their queues until the provider recovers, the gates of new pods would do the same.
     more_pods_help = provider.most_calls_succeed(ctx) and not provider.gates_hold_runs(ctx)
     growth = DEGRADED_GROWTH if more_pods_help else 1
     yield Limit(cause, max=max(replicas_before_outage * growth, current), reported=True)
@@ -57,21 +78,28 @@ def _outage_limits(ctx: DecisionContext, replicas_before_outage: int) -> Iterato
 def missing_data(ctx: DecisionContext) -> Iterator[Limit]:
     """Forbid reductions while data is missing, and until a full metrics window has passed after that."""
     policy = ctx.policy
-    # The short history comes first, so that the user reads about the missing data while both limits apply.
+    # If two limits give the same value, the user is shown the later one. This limit comes first, so that the user reads
+    # about missing metrics while they are still missing.
     if ctx.known_for_seconds < policy.window_seconds:
         yield from no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
     if ctx.knowledge not in {Knowledge.KNOWN, Knowledge.EXTERNAL}:
         yield from no_reduction(ctx, Cause.UNKNOWN_DEMAND)
     if policy.replicas.external_target is not None and not queue.is_known(policy, ctx.observation):
+        # The service also scales on a broker's queue, and the length of that queue is unknown.
         yield Limit(Cause.UNKNOWN_BACKLOG, min=ctx.current.replicas)
     if not ctx.current.replicas and queue.is_blind(ctx):  # A job may be waiting unnoticed, so one pod starts.
         yield Limit(Cause.UNKNOWN_QUEUE, min=1)
     if ctx.target.remembered:
+        # The API server could not be read, so only an earlier state of the workload is known.
         yield from no_reduction(ctx, Cause.UNKNOWN_TARGET)
 
 
 def rollout(ctx: DecisionContext) -> Iterator[Limit]:
-    """Forbid reductions during a rollout. A stalled one may never end, so it only has to keep one ready pod."""
+    """Forbid reductions during a rollout.
+
+    A stalled rollout may never end, so it must not block every scale-in. It only keeps one replica more than the
+    unavailable ones, so that one pod still serves.
+    """
     if is_rollout_stalled(ctx):
         yield Limit(Cause.STALLED_ROLLOUT, min=min(ctx.target.unavailable_replicas + 1, ctx.current.replicas))
     elif ctx.target.rolling_out:
@@ -88,7 +116,8 @@ def fallback(ctx: DecisionContext) -> Iterator[Limit]:
 def missing_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Block scale-out while requested pods fail to become ready."""
     if ctx.target.old_ready_replicas:
-        return  # In a rollout, the old, working ReplicaSet receives most of the additional replicas.
+        # A scale-out still helps in a rollout, because the old, working ReplicaSet gets most of the added replicas.
+        return
     pod = blocking_pod(ctx)
     if pod:
         numbers = {"problem": pod.problem, "kind": pod.problem_kind}

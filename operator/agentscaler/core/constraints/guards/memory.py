@@ -1,4 +1,18 @@
-"""Guards that keep pods from being OOMKilled."""
+"""Guards that keep pods from being OOMKilled.
+
+The operator predicts a pod's memory as a base plus an amount per run. These guards cap the workers at the runs that fit
+by that prediction, and also react if the measured memory is too high.
+
+Example: the objective allows 819 MiB, and an idle pod uses 490 MiB. If runs grow from 40 to 70 MiB each, the workers
+are capped at 4 instead of 8. If the largest pod is 30 MiB above the objective, its cache also shrinks by 30 MiB.
+
+Terms:
+
+- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
+  shown. Limits apply after the settings have been sized for the load.
+- The *memory objective* is the share of its memory limit that the user allows a pod to use.
+- The *kept pod* is a leaking pod that stays after its replacement has started, to show whether its memory levels off.
+"""
 
 from __future__ import annotations
 
@@ -16,7 +30,7 @@ from agentscaler.core.model.settings import SettingName, whole_size
 
 
 def killed_pods(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep or add pods after OOM kills that fewer workers cannot prevent."""
+    """Keep or add pods after OOM kills that fewer workers cannot prevent, so that each pod holds fewer runs."""
     replicas = crowding.replicas_after_kills(ctx)
     if replicas:
         yield Limit(Cause.KILLED_PODS, min=replicas)
@@ -25,7 +39,8 @@ def killed_pods(ctx: DecisionContext) -> Iterator[Limit]:
 def memory_limits(ctx: DecisionContext) -> Iterator[Limit]:
     """Bound the workers and the cache by the predicted memory, and by the measured one if it is above the objective.
 
-    This overrides the guards that keep the workers, except for a full pause, a restart interval and the user's minimum.
+    This guard overrides most others, and lowers the workers even while metrics are missing. Three things override it: a
+    pause of both directions, the minimum time between two restarts of the pods, and the user's minimum.
     """
     if ctx.policy.workers.mode is not Mode.OFF:
         yield from _workers_that_fit(ctx)
@@ -40,19 +55,24 @@ def _workers_that_fit(ctx: DecisionContext) -> Iterator[Limit]:
     if not estimates:
         return
     runs_that_fit = min(estimates)
+    # `fit` includes a cap that OOM kills have set. If the result equals that cap, the user is told about the kills.
     is_capped_by_kills = runs_that_fit >= int(ctx.state.pod_limit.max_workers)
     cause = Cause.KILLS if is_capped_by_kills else Cause.MEMORY
     minimum = max(ctx.policy.workers.min, 1)
     yield Limit(cause, max=runs_that_fit, setting=SettingName.WORKERS, numbers={"runs": max(runs_that_fit, minimum)})
-    # The user's bounds would restore the minimum too, but this limit tells the user that it does not fit.
+    # If fewer runs fit than the user's minimum of workers, the minimum wins. A later guard would enforce that anyway,
+    # but this limit also tells the user that the pod has too little memory.
     yield Limit(Cause.LEAST_WORKERS, min=minimum, setting=SettingName.WORKERS, reported=True)
 
 
 def _limits_above_objective(ctx: DecisionContext, excess_bytes: float) -> Iterator[Limit]:
     """Add no workers, and shrink the agent's cache by the amount by which the largest pod exceeds the objective."""
+    # If memory is high regardless of the runs, a cap on the workers would not help.
     if not is_memory_fixed(ctx):
         workers = ctx.current.workers
-        if workers:  # Workers that a leak has cost may still return.
+        if workers:
+            # Workers that were lowered because of a leak may return, even if one large pod is still above the
+            # objective.
             workers = max(workers, restorable_workers(ctx))
         yield Limit(Cause.MEMORY_PRESSURE, max=workers, setting=SettingName.WORKERS)
     cache_bytes = ctx.value(SignalName.CACHE_BYTES)

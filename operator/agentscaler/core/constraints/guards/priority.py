@@ -1,4 +1,8 @@
-"""The order of the guards. If two limits conflict, that of the later guard wins.
+"""The list of all guards, in order of priority.
+
+A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
+shown. `decide` computes what the load needs, and then applies the limits in the order of `GUARDS`. If two limits
+contradict each other, that of the later guard wins.
 
 Example: metrics are missing, so `missing_data` keeps the 20 workers of a pod. Only 12 runs fit into its memory, and
 `memory_limits` comes later, so the pod gets 12. If the user's minimum is 15, `bounds` makes it 15.
@@ -27,7 +31,12 @@ def all_limits(ctx: DecisionContext) -> tuple[Limit, ...]:
 def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Lower the workers in a burst, so that runs wait in the shared queue, from which new pods can take them.
 
-    A run that a pod has admitted cannot move. Waiting helps only if pods can be added, so this guard asks the others.
+    A run that a pod has admitted cannot move to a new pod, but a run in the gates' shared queue can. Holding runs back
+    helps only if pods can be added. This guard therefore asks all other guards for the highest replica count that they
+    allow, which is why it is in this module.
+
+    Example: 2 pods have 120 running and queued runs, and at most 10 replicas are allowed. Even with all 10, each pod
+    will hold 12 runs, so the workers are not lowered below 12.
     """
     work = ctx.work
     if work is None:

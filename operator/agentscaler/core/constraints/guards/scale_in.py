@@ -1,4 +1,15 @@
-"""Guards that keep a scale-in from losing the runs, the jobs or the state of the pods that it removes."""
+"""Guards that keep a scale-in from losing the runs, the jobs or the state of the pods that it removes.
+
+A removed pod has its termination grace period to finish its work, which is called *draining*. Work that takes longer is
+interrupted. These guards set a lower bound on the replicas, so that this happens rarely.
+
+Terms:
+
+- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
+  shown. Limits apply after the settings have been sized for the load.
+- A *queue worker* is a service whose pods take *jobs* from a message broker, such as Redis, instead of receiving
+  requests.
+"""
 
 from __future__ import annotations
 
@@ -22,8 +33,11 @@ from agentscaler.core.model.wording import rounded
 def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
     """Limit a scale-in to the budget of interrupted runs. Removing a pod without runs costs nothing.
 
+    The *budget* is the number of runs that scale-ins may still interrupt. Each completed run adds a small fraction to
+    it, and each removed busy pod spends the runs that it is expected to interrupt.
+
     For example, of 10 pods, 2 are idle. If removing a busy one interrupts 0.5 runs and the budget is 1.2 runs, 2 busy
-    pods may go as well, so at least 6 stay.
+    pods may be removed as well, so at least 6 stay.
     """
     interrupted_runs_per_pod = cut_runs(ctx)
     if not interrupted_runs_per_pod:
@@ -41,13 +55,17 @@ def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
 def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep the started pods of a queue worker while any of them may have a job that it would lose.
 
-    The broker's totals do not show which pods are busy. The model calls that pass through the pods' gates can.
+    The broker reports how many jobs are running, but not in which pods. If the pods' model calls pass through gates,
+    the gates show which pods are busy, and only those pods have to stay. Otherwise all started pods stay until no job
+    is running, unless the user has declared that pods finish their jobs after SIGTERM.
     """
+    # This guard applies only to queue workers: pods that export no runs, or whose gate handles only model calls.
     follows_queue_alone = ctx.knowledge is Knowledge.EXTERNAL
     if not follows_queue_alone and not ctx.target.worker_gate:
         return
     jobs = queue.running_jobs(ctx)
-    if jobs is None and background.has_failed(ctx):  # The running jobs are then missing from the demand.
+    if jobs is None and background.has_failed(ctx):
+        # The broker does not report running jobs, and the gates' estimate of them has failed. The demand is incomplete.
         yield Limit(Cause.UNKNOWN_DEMAND, min=ctx.current.replicas)
         return
 
@@ -72,7 +90,11 @@ def state_in_memory(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def preconditions(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the started replicas while the remaining pods could not take over, or the idlest pods cannot be chosen."""
+    """Keep the started replicas until the pods have reported two things that a scale-in relies on.
+
+    The first is a new number of workers. Without those workers, the remaining pods could not take over the load. The
+    second is the runs of each pod, without which the operator cannot choose the idlest pods for removal.
+    """
     if ctx.target.workers_pending:
         yield Limit(Cause.WAITING_FOR_REPORT, min=_started_replicas(ctx))
     if ctx.target.pod_runs_unknown:
@@ -80,7 +102,13 @@ def preconditions(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
-    """Remove only pods that are idle or can drain, if the workload's controller chooses them, as a StatefulSet does."""
+    """Remove only pods that are idle or can drain, if the workload's controller chooses them, as a StatefulSet does.
+
+    For a Deployment, the operator chooses the pods itself, and this guard does nothing.
+
+    Example: a StatefulSet has pods 0 to 4, and removes the highest first. Pod 4 is idle, and pod 3 has runs that may
+    outlast the grace period. At least 4 replicas stay, even if pods 0 to 2 are idle.
+    """
     removal = ctx.target.removal
     if removal is None:
         return
@@ -88,8 +116,9 @@ def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
     pods_in_order = leaving_pods(removal)
 
     if removal.one_at_a_time:
-        # While one pod drains, the next keeps taking runs, so its current load says nothing about its removal. A
-        # scale-in therefore ends with the first busy pod, and the next one waits until that pod has gone.
+        # The controller stops a pod only after the previous one has terminated. While a busy pod drains, the next pod
+        # keeps taking runs, so its present load does not show whether it can be removed then. One scale-in therefore
+        # goes no further than the first busy pod, and the next scale-in waits until that pod has terminated.
         idle_pods_in_front = next((index for index, pod in enumerate(pods_in_order) if pod.runs), len(pods_in_order))
         removable_pods = 0 if removal.in_progress else idle_pods_in_front + 1
         yield Limit(Cause.PREVIOUS_ORDINAL, min=replicas - removable_pods)

@@ -1,4 +1,16 @@
-"""Guards that enforce what the user has configured: rate limits, pauses, the restart interval, sleep and bounds."""
+"""Guards that enforce what the user has configured: rate limits, pauses, the restart interval, sleep and bounds.
+
+Example: the load needs 12 replicas, and the service has 4. If a policy in `behavior` allows 4 more pods per minute, the
+service gets 8 now. If the user's maximum is 6, it gets 6.
+
+Terms:
+
+- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
+  shown. Limits apply after the settings have been sized for the load.
+- A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which holds new
+  requests until a pod has started.
+- `behavior` is the HPA's field of that name, which limits how fast the replica count changes.
+"""
 
 from __future__ import annotations
 
@@ -41,7 +53,11 @@ def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def restart_interval(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the workers until pods may be restarted again, so that replicas are sized for what the pods really have."""
+    """Keep the workers until pods may be restarted again.
+
+    Some agents get a new number of workers only through a restart, and the user sets a minimum time between restarts.
+    Without this guard, the replicas would be sized for workers that the pods do not have yet.
+    """
     next_restart_at = ctx.target.restart_due_at
     if next_restart_at is not None and ctx.now < next_restart_at:
         workers = ctx.current.workers
@@ -58,9 +74,10 @@ def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def reachability(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep or start one pod of a service that may sleep, unless the standby can take its place and holds no request.
+    """Keep or start one pod of a service that may sleep, so that its requests are always served.
 
-    Like a minimum, this overrides a pause. Otherwise pausing a sleeping service would take it down.
+    The service may be without pods only if the standby can take their place, and holds no request. Like the user's
+    minimum, this guard overrides a pause. Otherwise a paused, sleeping service would never answer a request.
     """
     if ctx.policy.replicas.sleep is None:
         return
@@ -73,7 +90,11 @@ def reachability(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def unstated_maximum(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the pods of a workload that exceeds the default maximum, because they could not return after a scale-in."""
+    """Keep the pods of a workload that is larger than the default maximum, until the user states a maximum.
+
+    For example, an existing Deployment has 30 pods, and the default maximum is 10. If the operator scaled it in to 8 at
+    night, it could return only to 10 in the morning.
+    """
     if is_above_assumed_maximum(ctx):
         yield Limit(Cause.UNSTATED_MAXIMUM, min=ctx.current.replicas)
 
@@ -95,7 +116,11 @@ def bounds(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def _replica_bounds(ctx: DecisionContext) -> Iterator[Limit]:
-    """Yield the bounds of the replicas. The policy already has those of the active schedules, which are named here."""
+    """Yield the user's minimum and maximum of replicas.
+
+    `policy` already contains the bounds of any active schedule. The schedules are looked up only for their names, which
+    the message shows.
+    """
     policy = ctx.policy.replicas
     active_window = window(policy, ctx.now)
     if active_window is None:
