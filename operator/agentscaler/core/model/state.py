@@ -168,7 +168,7 @@ class MemoryResponse:
     """How strongly a pod's memory follows its runs from one scrape to the next.
 
     If runs start and end while memory stays the same, fewer workers would free no memory. The ratio of `byte_squares`
-    to `run_squares` shows that. See `estimators.memory.footprint`.
+    to `run_squares` shows that. See `estimators.memory.response`.
     """
 
     samples: float = 0.0
@@ -214,7 +214,7 @@ class Footprint:
 
 @dataclass(frozen=True)
 class PodLimit:
-    """The cap on workers that OOM kills have caused. See `estimators.memory.fit`."""
+    """The cap on workers that OOM kills have caused. See `estimators.memory.kills`."""
 
     max_workers: float = 1000.0
     """The cap. Kills lower it by a share, and completed runs raise it again. The default stands for no cap."""
