@@ -122,7 +122,8 @@ image:
 # Secrets for pulling the image, as a list of `name: ...`.
 imagePullSecrets: []
 
-# Resources of the operator container. The defaults are enough for 1,000 AgentDeployments.
+# Resources of the operator container. The default requests are enough for about 300 AgentDeployments, and the
+# memory limit for 2,000.
 resources:
   # Resource requests.
   requests:
