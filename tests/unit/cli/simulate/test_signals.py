@@ -31,6 +31,7 @@ NOT_SIMULATED = {
     SignalName.BYPASSING: "it only keeps a service from sleeping",
     SignalName.EXTRA_RUN_RATE: "simulated runs are not nested",
     SignalName.SPARE_WORKERS: "simulated runs have no clients",
+    SignalName.GATE_THROTTLED_RATIO: "it only ends a rest, and simulated gates have no CPU limit",
 } | dict.fromkeys(WITHOUT_GATE, "the simulated service has a gate; the benchmark without one supplies them itself")
 
 
