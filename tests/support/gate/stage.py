@@ -72,7 +72,7 @@ class Server:
         return web.Response(text="done")
 
     async def headers(self, _: web.Request) -> web.StreamResponse:
-        response = web.Response(status=201, reason="Made So", body=gzip.compress(b"packed"))
+        response = web.Response(status=201, reason="Made So", body=gzip.compress(b"packed", mtime=0))
         response.headers.update({"Content-Encoding": "gzip", "Content-Type": "text/x-odd"})
         response.headers.add("Set-Cookie", "a=1")
         response.headers.add("Set-Cookie", "b=2")

@@ -52,6 +52,7 @@ def break_down(tracked, *rest):
     return restore_state(tracked, *rest)
 
 decisions.restore_state = break_down
+from agentscaler_cli.commands import app
 app()
 """
 """A program that raises for the same policy when it restores an object's state."""
