@@ -42,7 +42,9 @@ def registry(store: Store, configuration: client.Configuration) -> kopf.Operator
     def log_in(**_: Any) -> Session:
         return Session.of(login(configuration), store.put)
 
-    group, version, plural = AGENT_DEPLOYMENTS.group, AGENT_DEPLOYMENTS.version, AGENT_DEPLOYMENTS.plural
+    group = AGENT_DEPLOYMENTS.group
+    version = AGENT_DEPLOYMENTS.version
+    plural = AGENT_DEPLOYMENTS.plural
 
     @kopf.on.event(group, version, plural, registry=handlers)  # type: ignore[arg-type]  # kopf's protocol wants every keyword spelt out
     async def observe(event: dict[str, Any], **_: Any) -> None:

@@ -131,7 +131,8 @@ def _surroundings(inputs: Inputs) -> tuple[object, ...]:
 
 def _has_work_left(inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> bool:
     """Return whether a writer has just acted, has to try again, or waits for a time to pass."""
-    delivered, peers = outcome.delivered, progress.peers
+    delivered = outcome.delivered
+    peers = progress.peers
     return any(
         (
             outcome.writes or outcome.missed or outcome.problem,

@@ -27,7 +27,8 @@ class Login(kopf.ConnectionInfo):
         """Return a context that requests and verifies `tls_server_name`, whichever host it connects to."""
         context = verify_like_kubectl(super().as_ssl_context())
         if self.tls_server_name:
-            wrap, name = context.wrap_bio, self.tls_server_name
+            wrap = context.wrap_bio
+            name = self.tls_server_name
 
             def wrap_bio(*buffers: Any, **options: Any) -> ssl.SSLObject:
                 return wrap(*buffers, **{**options, "server_hostname": name})
