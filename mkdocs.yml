@@ -103,6 +103,7 @@ nav:
       - reference/constraints.md
       - reference/capacity.md
       - reference/signals.md
+      - reference/exporters.md
       - reference/demand-templates.md
       - reference/agent-contract.md
       - reference/framework-settings.md
