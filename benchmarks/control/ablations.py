@@ -43,7 +43,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         Ablation(
             "open provider calls", {"estimators.concurrency.knee.update": Argument(0)}, (_RANDOM_ASYNC, _RANDOM_POOLS)
         ),
-        Ablation("the scout", {"sizing.exploration.scout_runs": Returns(None)}, (_RANDOM_ASYNC,)),
+        Ablation("the scout", {"sizing.scout.scout_runs": Returns(None)}, (_RANDOM_ASYNC,)),
         Ablation(
             "the direct signs of a full pod",
             {"estimators.concurrency.fullness.learn_fullness": Argument(1)},
@@ -113,15 +113,15 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation(
             "scale-in stabilization",
-            {"sizing.stabilization.SCALE_IN_WINDOW_SECONDS": 1.0, "sizing.stabilization.MIN_WINDOW_STARTUPS": 0.0},
+            {"sizing.windows.SCALE_IN_WINDOW_SECONDS": 1.0, "sizing.windows.MIN_WINDOW_STARTUPS": 0.0},
             (x.WAVES_8,),
         ),
         Ablation(
             "longer stabilization for slow pods",
-            {"sizing.stabilization.MIN_WINDOW_STARTUPS": 0.0},
+            {"sizing.windows.MIN_WINDOW_STARTUPS": 0.0},
             (x.SLOW_START_8, x.SLOW_LULLS),
         ),
-        Ablation("the tolerance band", {"sizing.stabilization.TOLERANCE_PER_CHANGE": 0.0}, (x.BURSTY,)),
+        Ablation("the tolerance band", {"sizing.tolerance.TOLERANCE_PER_CHANGE": 0.0}, (x.BURSTY,)),
         Ablation("protection of long runs", {"estimators.removal.drain.CUT_SHARE": NEVER}, (x.TASKS_8,)),
     ),
     "Routing": (

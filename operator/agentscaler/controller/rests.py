@@ -11,8 +11,9 @@ from typing import Final
 from agentscaler.controller.status.facts import DeliveryState, Inputs, Outcome
 from agentscaler.controller.tracked_object import Resting, TrackedObject, WorkItem
 from agentscaler.controller.write_progress import WriteProgress
-from agentscaler.core import rest as core
 from agentscaler.core.model import values
+from agentscaler.core.rest import catch_up, lifecycle
+from agentscaler.core.rest.signals import is_unused
 
 READ_SECONDS: Final = 60.0
 """Time between two reads for a service that is asleep. It equals the age at which its neighbors are read again."""
@@ -32,12 +33,12 @@ def begin(item: WorkItem, inputs: Inputs, outcome: Outcome, gate_image: str) -> 
     tracked.resting = None
     if inputs.policy is None or inputs.target is None or inputs.decision is None or item.is_changing:
         return
-    if tracked.has_problems or not core.is_unused(inputs.observation):
+    if tracked.has_problems or not is_unused(inputs.observation):
         return
     if _has_work_left(inputs, outcome, tracked.progress) or _awaits_gate_update(inputs, gate_image):
         return
     previous = before.rest if before is not None and _has_same_surroundings(before.inputs, inputs) else None
-    rest = core.after_decision(previous, inputs.policy, inputs.target, inputs.observation, inputs.decision)
+    rest = lifecycle.after_decision(previous, inputs.policy, inputs.target, inputs.observation, inputs.decision)
     if rest is not None:
         tracked.resting = Resting(rest, inputs, read_at=inputs.now)
 
@@ -53,9 +54,9 @@ def repeat_unread(item: WorkItem, now: float) -> bool:
         return False
     if _is_read_due(resting.read_at, tracked.due.phase, now) or tracked.record != resting.inputs.record:
         return False
-    if not core.may_repeat(resting.rest, resting.rest.latest, now):
+    if not lifecycle.may_repeat(resting.rest, resting.rest.latest, now):
         return False
-    resting.rest = core.after_repeat(resting.rest, resting.rest.latest, now)
+    resting.rest = lifecycle.after_repeat(resting.rest, resting.rest.latest, now)
     tracked.state = resting.rest.state
     return True
 
@@ -72,12 +73,12 @@ def repeat(item: WorkItem, inputs: Inputs) -> bool:
     if (
         resting is None
         or not _is_undisturbed(item)
-        or not core.may_repeat(resting.rest, inputs.observation, inputs.now)
+        or not lifecycle.may_repeat(resting.rest, inputs.observation, inputs.now)
     ):
         return False
     if not _has_same_surroundings(resting.inputs, inputs):
         return False
-    resting.rest = core.after_repeat(resting.rest, inputs.observation, inputs.now)
+    resting.rest = lifecycle.after_repeat(resting.rest, inputs.observation, inputs.now)
     resting.read_at = inputs.now
     item.tracked.state = resting.rest.state
     return True
@@ -89,8 +90,8 @@ def end(tracked: TrackedObject, inputs: Inputs) -> Inputs:
     if resting is None or not resting.rest.is_in_progress:
         return inputs
     rest = resting.rest
-    resting.rest = core.ended(rest)  # first, so that an internal error cannot recur in every pass
-    tracked.state = core.state_after(rest)
+    resting.rest = lifecycle.ended(rest)  # first, so that an internal error cannot recur in every pass
+    tracked.state = catch_up.state_after(rest)
     return values.replace(inputs, previous_state=tracked.state)
 
 

@@ -11,7 +11,7 @@ from agentscaler.controller.write_progress import WriteProgress
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
-from agentscaler.core.rest import Rest
+from agentscaler.core.rest.record import Rest
 from agentscaler.frameworks.defaults import DEFAULT_INTERVAL_SECONDS
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy.mapping import FoundMetrics

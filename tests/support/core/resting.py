@@ -4,13 +4,14 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agentscaler.core import rest as core
 from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
+from agentscaler.core.rest import catch_up, lifecycle
+from agentscaler.core.rest.record import Rest
 
 
 class RestingDecider:
@@ -22,7 +23,7 @@ class RestingDecider:
 
     def __init__(self) -> None:
         self.repeats = 0
-        self._rest: core.Rest | None = None
+        self._rest: Rest | None = None
 
     def decide(
         self, policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float
@@ -30,12 +31,12 @@ class RestingDecider:
         """Return the decision of one pass. The arguments are those of `core.decide.decide`."""
         rest = self._rest
         is_same = rest is not None and rest.policy == policy and rest.target == target
-        if rest is not None and is_same and core.may_repeat(rest, observation, now):
-            self._rest = core.after_repeat(rest, observation, now)
+        if rest is not None and is_same and lifecycle.may_repeat(rest, observation, now):
+            self._rest = lifecycle.after_repeat(rest, observation, now)
             self.repeats += 1
             return replace(rest.decision, state=self._rest.state)
         if rest is not None and rest.is_in_progress:
-            state = core.state_after(rest)
+            state = catch_up.state_after(rest)
         decision = decide(policy, target, observation, state, now)
-        self._rest = core.after_decision(rest if is_same else None, policy, target, observation, decision)
+        self._rest = lifecycle.after_decision(rest if is_same else None, policy, target, observation, decision)
         return decision

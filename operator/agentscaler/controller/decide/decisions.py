@@ -14,13 +14,14 @@ from agentscaler.core import commit as core
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.removal.disruption import pods_at_risk
-from agentscaler.core.learn import build_context, restore
+from agentscaler.core.learn import build_context
 from agentscaler.core.model import values
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, without
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
+from agentscaler.core.restore import restore
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.live_state_parser import grace_seconds, limits
 from agentscaler.kube.watch.store import AgentDeploymentRecord

@@ -34,6 +34,7 @@ def apply_modes(ctx: DecisionContext, recommended: Settings) -> Settings:
     if ctx.is_stopped:
         # The user has scaled the service to zero.
         # The pods stay if another autoscaler or an older AgentDeployment controls the same workload.
+        # `may_grow` marks the milder conflicts, in which the operator may still scale out, or stop the service.
         is_controlled_by_another = ctx.target.conflict and not ctx.target.may_grow
         return live if is_controlled_by_another else replace(live, replicas=0)
 
@@ -58,6 +59,7 @@ def _replicas_to_apply(ctx: DecisionContext, recommended: int) -> int:
         # `manual` is `spec.replicas`. It applies only if the user wrote it, and not if it is a default or a leftover.
         replicas = policy.manual if ctx.state.manual_takes_precedence else live
     elif ctx.is_paused:
+        # A pause freezes the count, but the user's bounds still apply.
         replicas = min(max(live, policy.min), policy.max)
     else:
         replicas = recommended
@@ -65,7 +67,8 @@ def _replicas_to_apply(ctx: DecisionContext, recommended: int) -> int:
     if ctx.target.conflict:
         # Another controller also sets the count. Never scale in, and scale out only if the conflict allows it.
         replicas = max(replicas, live) if ctx.target.may_grow else live
-    if replicas == 0 and policy.max and _must_end_sleep(ctx):
+    may_have_pods = policy.max != 0  # A schedule can set the maximum to zero.
+    if replicas == 0 and may_have_pods and _must_end_sleep(ctx):
         return 1
     return replicas
 
@@ -81,13 +84,14 @@ def _must_end_sleep(ctx: DecisionContext) -> bool:
     """
     last_settings = ctx.state.settings
     last_decision_kept_pods = last_settings is not None and last_settings.replicas > 0
-    is_foreign_zero = ctx.target.conflict and last_decision_kept_pods
+    is_scaled_to_zero_by_another = ctx.target.conflict and last_decision_kept_pods
+    # The standby is the gate without an agent that holds the requests of a sleeping service.
     is_asleep = sleep.standby(ctx).is_running or ctx.target.put_to_sleep
-    return is_asleep and not sleep.may_wake(ctx) and not is_foreign_zero
+    return is_asleep and not sleep.may_wake(ctx) and not is_scaled_to_zero_by_another
 
 
 def _initial_or_live(bounds: Range, live_value: int | None) -> int | None:
-    """Return a value of the cache or the breaker that is not tuned."""
+    """Return the value for a field of the cache or the breaker outside Auto mode: `initial`, or else its live value."""
     return _capped(live_value, bounds.max) if bounds.initial is None else bounds.initial
 
 

@@ -28,7 +28,7 @@ def map_values(
     new_values = {
         name: None if bounds is None else rule(bounds, old_values[name])
         for name, bounds in vars(policy).items()
-        if name in old_values
+        if name in old_values  # The policy also has fields that are not ranges, such as its mode.
     }
     return replace(values, **new_values)
 

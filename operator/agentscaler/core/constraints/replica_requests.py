@@ -26,7 +26,8 @@ def with_existing_replicas(policy: Policy, replicas: int) -> Policy:
     not remove 20 of those pods.
     """
     bounds = policy.replicas
-    if bounds.assumed_max is None or replicas <= bounds.max:
+    is_maximum_a_default = bounds.assumed_max is not None
+    if not is_maximum_a_default or replicas <= bounds.max:
         return policy
     return replace(policy, replicas=replace(bounds, max=replicas))
 
@@ -51,15 +52,18 @@ def track_replica_requests(ctx: DecisionContext) -> ControllerState:
         if requested != ctx.target.replicas:
             # The window also forgets the earlier load, which would otherwise keep the pods that the user wants removed.
             state = replace(state, work=(), slot_history=())
-        # A request waits during a pause, and while pods have not yet reported a new number of workers.
+        # A request waits during a pause, and while pods have not yet reported a new number of workers. A request for
+        # zero replicas stops the service, and never waits.
         must_wait = ctx.is_paused or ctx.target.workers_pending
         if must_wait and requested != 0:
             return state  # `manual_replicas` stays as it is, so the next decision sees the request again.
+        # Pods that keep state in memory are removed only on such a request, so it is remembered until it is met.
         state = replace(state, pending_replica_request=max(requested, policy.min))
 
     # The API server fills in a default for `spec.replicas`, which must not resize a workload outside Auto mode. The
     # value counts as the user's only if it has changed or, for a new object, differs from that default.
-    previous_value = ReplicaPolicy.manual if state.manual_replicas is None else state.manual_replicas
+    default_replicas = ReplicaPolicy.manual
+    previous_value = default_replicas if state.manual_replicas is None else state.manual_replicas
     is_written_by_user = state.manual_takes_precedence or policy.manual != previous_value
     takes_precedence = policy.mode is not Mode.AUTO and is_written_by_user
     return replace(state, manual_replicas=policy.manual, manual_takes_precedence=takes_precedence)

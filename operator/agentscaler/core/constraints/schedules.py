@@ -24,6 +24,8 @@ from agentscaler.core.model.values import replace
 
 _MINUTES_PER_DAY = 24 * 60
 """The length of a day on the clock, in minutes."""
+_CACHED_ZONES = 64
+"""The number of time zone names whose lookup is remembered. The names come from users, so the cache is bounded."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +37,7 @@ class Window:
     names: tuple[str, ...]
 
 
-@lru_cache(maxsize=64)
+@lru_cache(maxsize=_CACHED_ZONES)
 def zone(name: str) -> tzinfo | None:
     """Return the time zone with this name, or None if it is unknown. UTC needs no time zone database."""
     if name == "UTC":
@@ -83,7 +85,9 @@ def window(replicas: ReplicaPolicy, now: float) -> Window | None:
     minimums = _minimums(active)
     maximum = min(_maximums(active), default=replicas.max)
     if not minimums:
+        # The regular minimum applies, but a scheduled maximum below it wins.
         return Window(min(replicas.min, maximum), maximum, names)
+    # A scheduled minimum wins over any maximum.
     minimum = max(minimums)
     return Window(minimum, max(minimum, maximum), names)
 

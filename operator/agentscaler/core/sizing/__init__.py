@@ -4,9 +4,13 @@
 progress, a `proposal.Proposal`, and returns it with a new value for one setting.
 
 - Workers: `workers` raises them. `idle_workers` leaves the memory of unneeded workers to the cache.
-- Replicas: `headroom` computes how many runs all pods together must have room for, and `replicas` divides that number
-  by the `runs_per_pod`. `other_needs` and `exploration` can ask for more pods. `stabilization` delays a change, using
-  the past needs that `history` records. `scale_to_zero` removes the last pod.
+- Replicas: start with `replicas`, which calls most of the following.
+  - `forecast` and `headroom` compute how many runs all pods together must have room for. That number is divided by the
+    `runs_per_pod`.
+  - `separate_queues`, `other_needs`, `exploration` and `stalled_rollout` can ask for more pods.
+  - `stabilization` delays a change by the `windows` and the `tolerance`. `history` records the past needs for it.
+  - `scale_to_zero` removes the last pod.
+- Capacity: `scout` chooses how many runs one pod tries, to find out whether fewer pods would do.
 - Cache and circuit breaker: `cache` and `breaker` tune them, and `edits` applies the user's changes.
 - Leaking pods: `replacement` adds and removes replicas to replace pods that leak memory.
 """

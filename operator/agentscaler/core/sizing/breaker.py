@@ -55,13 +55,13 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     policy = ctx.policy.breaker
     if policy.mode is Mode.OFF or ctx.is_paused or proposal.is_edited(SettingName.CIRCUIT_BREAKER):
         return proposal
-    if not ctx.has_setting(SettingName.CIRCUIT_BREAKER):
+    if not ctx.has_setting(SettingName.CIRCUIT_BREAKER):  # Nothing shows that these pods have a breaker.
         return proposal
     initial = initial_breaker(policy)
     breaker = _with_first_values(proposal.settings.breaker, initial)
     proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, breaker, Reason.INITIAL, "initial values")
-    if ctx.state.upstream_bad_since is None:
-        # The provider, or *upstream*, is not known to be failing.
+    is_provider_failing = ctx.state.upstream_bad_since is not None
+    if not is_provider_failing:
         return _reset_after_recovery(ctx, proposal, initial)
     return _adapt_to_failures(policy, proposal)
 
@@ -73,6 +73,7 @@ def _with_first_values(breaker: Breaker, initial: Breaker) -> Breaker:
         sliding_window_seconds=int(RATE_SECONDS),
         # The usual default of libraries is 100 calls, which an agent's call rate never reaches within the window.
         minimum_number_of_calls=MIN_CALLS,
+        # After its open time, the breaker lets one call through to see whether the provider has recovered.
         permitted_calls_in_half_open_state=1,
     )
     current_values = {name: value for name, value in vars(breaker).items() if value is not None}
@@ -87,7 +88,8 @@ def _reset_after_recovery(ctx: DecisionContext, proposal: Proposal, initial: Bre
         failure_rate_threshold_percent=initial.failure_rate_threshold_percent,
         wait_duration_in_open_state_seconds=initial.wait_duration_in_open_state_seconds,
     )
-    healthy_seconds = ctx.now - (ctx.state.upstream_calm_since or ctx.now)
+    healthy_since = ctx.state.upstream_calm_since or ctx.now  # A provider of unknown health has not recovered.
+    healthy_seconds = ctx.now - healthy_since
     if restored == breaker or healthy_seconds < RECOVERY_SECONDS:
         return proposal
     restored = replace(restored, permitted_calls_in_half_open_state=1)
@@ -100,7 +102,8 @@ def _adapt_to_failures(policy: BreakerPolicy, proposal: Proposal) -> Proposal:
     breaker = proposal.settings.breaker
     threshold = policy.failure_rate_threshold_percent
     open_seconds = policy.wait_duration_in_open_state_seconds
-    if policy.in_sidecar:
+    is_breaker_of_gate = policy.in_sidecar
+    if is_breaker_of_gate:
         adapted = replace(breaker, failure_rate_threshold_percent=threshold.min if threshold else None)
         effect = "opens sooner"
     else:

@@ -74,11 +74,12 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     size = cache.max_bytes
     estimated_bytes = _available_bytes(ctx, proposal, conservative=False)
     safe_bytes = _available_bytes(ctx, proposal, conservative=True) or 0
+    # A cache that is too large by less than 5 % stays, so that noise in the estimate does not keep changing it.
     if size is not None and estimated_bytes is not None and estimated_bytes < (1.0 - MIN_CHANGE / 2) * size:
         smaller_size = max(safe_bytes, whole_size(int(estimated_bytes / SHRINK_MARGIN)))
         why = "the cache shrinks to free memory for workers"
         return _propose(proposal, replace(cache, max_bytes=smaller_size), Reason.MEMORY_LIMITED, why)
-    if proposal.is_edited(SettingName.CACHE):
+    if proposal.is_edited(SettingName.CACHE):  # The user has just set a value, which growth would hide.
         return proposal
 
     if policy.ttl_seconds and _needs_longer_ttl(ctx):
@@ -94,7 +95,7 @@ def tune_cache(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 def next_larger_size(ctx: DecisionContext, size: int, available_bytes: int) -> int | None:
     """Return the next size of a cache that should grow and may use `available_bytes`, or None if it should not grow."""
     miss_rate = ctx.amount(SignalName.CACHE_MISS_RATE)
-    is_evicting = miss_rate and ctx.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * miss_rate
+    is_evicting = miss_rate != 0 and ctx.amount(SignalName.CACHE_EVICTION_RATE) >= EVICTING_SHARE * miss_rate
     is_full_gate_cache = ctx.policy.cache.in_sidecar and ctx.amount(SignalName.CACHE_BYTES) >= FULL_SHARE * size
     may_grow_now = is_full_gate_cache or _is_settled(ctx)
     is_worth_a_change = available_bytes > (1.0 + MIN_CHANGE) * size
@@ -106,6 +107,7 @@ def next_larger_size(ctx: DecisionContext, size: int, available_bytes: int) -> i
 def _needs_longer_ttl(ctx: DecisionContext) -> bool:
     """Return whether many entries expire, and the TTL may grow now."""
     is_expiring = ctx.amount(SignalName.CACHE_EXPIRED_RATE) > EXPIRING_SHARE * ctx.amount(SignalName.CACHE_MISS_RATE)
+    # A longer TTL makes the cache hold more, so it counts as growth, which a pause of scale-out forbids.
     return is_expiring and _is_settled(ctx) and not ctx.policy.paused_scale_out
 
 
@@ -128,7 +130,7 @@ def _value_or_initial(bounds: Range, value: int | None) -> int:
     """Return the value, else `initial`, else the geometric mean of the bounds, which span orders of magnitude."""
     if value is not None:
         return value
-    geometric_mean = (max(bounds.min, 1) * bounds.max) ** 0.5
+    geometric_mean = (max(bounds.min, 1) * bounds.max) ** 0.5  # A minimum of 0 would make the mean 0.
     return bounds.start(whole_size(int(geometric_mean)))
 
 

@@ -75,12 +75,12 @@ def initial_values(ctx: DecisionContext) -> InitialValues | None:
 def apply_edits(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     """Apply each changed initial value, and each bound that excludes the current value."""
     new_initial = initial_values(ctx) or InitialValues(Cache(), Breaker())
-    old_initial = ctx.state.initial or new_initial
+    old_initial = ctx.state.initial or new_initial  # Before the first decision, nothing counts as changed.
     for field in _FIELDS:
         bounds = _bounds_unless_off(ctx.policy, field)
         group = getattr(proposal.settings, field.group)
         value = getattr(group, field.name)
-        if bounds is None or value is None:
+        if bounds is None or value is None:  # The field is not tuned, or has yet to get its first value.
             continue
         edit = _find_edit(value, bounds, _initial_value(old_initial, field), _initial_value(new_initial, field))
         if edit is not None:
@@ -102,6 +102,7 @@ def _find_edit(value: int, bounds: Range, old_initial: int | None, new_initial: 
 
 
 def _bounds_unless_off(policy: Policy, field: _Field) -> Range | None:
+    """Return the user's range for a field, or None if it has none or its setting is in Off mode."""
     group = getattr(policy, field.group)
     bounds: Range | None = getattr(group, field.name)
     return None if group.mode is Mode.OFF else bounds

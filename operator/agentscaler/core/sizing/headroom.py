@@ -18,24 +18,21 @@ Example: 100 short runs get a reserve of 3 runs and sqrt(103) = 10 spare slots, 
 Terms:
 
 - A run is *late* if it waited longer for a worker than the queue-wait objective allows.
-- A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
 - `Work` is the load of all pods together at one scrape: their running and queued runs, and a forecast.
 """
 
 from __future__ import annotations
 
-from math import ceil, exp, sqrt
+from math import exp, sqrt
 
 from agentscaler.core.constraints.behavior import HPA_TOLERANCE
-from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP, has_no_slack
-from agentscaler.core.estimators.demand.routing import safe_concurrency
+from agentscaler.core.estimators.concurrency.capacity import has_no_slack
 from agentscaler.core.estimators.slo.lateness import MAX_HEADROOM_FACTOR, lateness_ratio
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
 from agentscaler.core.model.state import Work
 from agentscaler.core.model.values import last_result
-from agentscaler.core.sizing.exploration import retests_ceiling
-from agentscaler.core.sizing.runs_per_pod import planned_runs, sustained_workers
+from agentscaler.core.sizing.separate_queues import slots_for_separate_queues
 
 RESERVE = 0.03
 """The reserve, as a share of the load. It costs slightly more pods, and makes fewer runs late, above all in outages."""
@@ -69,17 +66,18 @@ _LONG_RATE_SECONDS = 300
 
 @last_result
 def required_slots(ctx: DecisionContext, work: Work) -> float:
-    """Return the slots that a scale-out provides for this load."""
+    """Return the slots that a scale-out provides for this load. Pods that do not share a queue can need more."""
     slots = with_spare_slots(ctx, _with_reserve(ctx, work))
-    return max(slots, _slots_for_separate_queues(ctx, work))
+    return max(slots, slots_for_separate_queues(ctx, work))
 
 
 def barely_sufficient_slots(ctx: DecisionContext, work: Work) -> float:
     """Return the fewest slots with which no scale-out starts. They include the reserve, but no spare slots.
 
-    If each pod has its own queue, the slots for that case may fall short by the HPA's tolerance of 10 %.
+    The slots for pods with separate queues are one number, with no spare slots to leave out. They may fall short by
+    the HPA's tolerance of 10 % instead, so that not every small rise of the load starts a scale-out.
     """
-    return max(_with_reserve(ctx, work), _slots_for_separate_queues(ctx, work) / (1.0 + HPA_TOLERANCE))
+    return max(_with_reserve(ctx, work), slots_for_separate_queues(ctx, work) / (1.0 + HPA_TOLERANCE))
 
 
 def with_spare_slots(ctx: DecisionContext, runs: float) -> float:
@@ -115,12 +113,14 @@ def load_growth(ctx: DecisionContext) -> float:
     usual_rate = ctx.value(SignalName.REQUEST_RATE_300)
     if not recent_rate or not usual_rate:
         return 1.0
+    # The metrics have had no gap since this time. After an operator restart, `recalled_since` reaches further back.
     measured_since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
     if ctx.now - measured_since < _LONG_RATE_SECONDS:
         # Prometheus underestimates the five-minute rate of a younger series, which would look like a rising load.
         return 1.0
     rise_by_chance = NOISE_SIGMAS / sqrt(RATE_SECONDS * usual_rate)
     rise = max(0.0, recent_rate / usual_rate - 1.0 - rise_by_chance)
+    # Until a new pod is ready, the higher rate affects only the share of the runs that is replaced in that time.
     return 1.0 + turnover(ctx) * min(rise, MAX_RISE)
 
 
@@ -135,30 +135,11 @@ def _with_reserve(ctx: DecisionContext, work: Work) -> float:
 
 
 def _headroom_factor(ctx: DecisionContext) -> float:
-    """Return the multiplier for headroom. It is higher after late runs, and lower for long runs.
+    """Return the multiplier for the reserve and the spare slots. It is higher after late runs, and lower for long runs.
 
-    Late runs raise the headroom only up to a cap. If bursts keep making runs late, `stabilization` also keeps the pods
-    of one burst for longer, so that the next burst finds them.
+    `lateness_ratio` is 1 for a new service. It rises above 1 if too many runs are late, and falls if few are.
+
+    Late runs raise the headroom only up to a cap. If bursts keep making runs late, the stabilization window grows too
+    (see `windows`), so that the next burst finds the pods of the last one.
     """
     return min(lateness_ratio(ctx), MAX_HEADROOM_FACTOR) * turnover(ctx)
-
-
-def _slots_for_separate_queues(ctx: DecisionContext, work: Work) -> float:
-    """Return the slots at which each pod meets the queue-wait objective on its own, or 0 if the pods share a queue.
-
-    A load balancer that picks pods at random lets runs queue at one pod while another has idle workers. Each pod may
-    then hold fewer runs on average than it has workers.
-
-    Example: a pod with 8 workers may hold 5.2 runs on average, so 100 runs need 19.2 pods. The caller counts in slots,
-    and later divides by the 8 runs per pod, so the result is 19.2 * 8 = 154 slots.
-    """
-    workers = sustained_workers(ctx, ctx.current.workers)
-    if retests_ceiling(ctx):
-        # The ceiling dates from before the last release, and has to be tested again. If pods were sized for it, hardly
-        # any pod would exceed it. They are therefore sized as if they could serve more runs.
-        workers = min(ceil(EXPLORATION_STEP * workers) + 1, ctx.applied_workers or workers)
-    safe_runs_per_pod = safe_concurrency(ctx, workers)
-    if safe_runs_per_pod is None:
-        return 0.0
-    pods = work.sustained_load / safe_runs_per_pod
-    return pods * planned_runs(ctx, ctx.current.workers)

@@ -60,10 +60,10 @@ def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Lim
     cache_bounds = ctx.policy.cache.max_bytes
     if not _can_trade_workers_for_cache(ctx) or work is None or cache_bounds is None:
         return
-    if not current_workers or not proposed_workers or not cache_size:
+    if not current_workers or not proposed_workers or not cache_size:  # A setting has no value yet.
         return
     cache_bytes = _bytes_in_use(ctx, cache_size)
-    if not cache_bytes:
+    if not cache_bytes:  # The agent does not use its cache, so the workers may have all of the memory.
         return
 
     demand = _worker_demand(ctx, work, proposed_workers)
@@ -74,7 +74,7 @@ def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Lim
     # the limit only keeps them from growing. If the peak load exceeds the current workers, they may grow to that need.
     keeps_current_workers = not new_size and demand.peak_runs <= current_workers
     fewest_workers = current_workers if keeps_current_workers else demand.workers
-    if proposed_workers < fewest_workers:
+    if proposed_workers < fewest_workers:  # The proposal has no workers to spare.
         return
 
     maximum = _most_workers_beside_cache(ctx, cache_bytes, cache_bounds, fewest_workers, proposed_workers)
@@ -90,7 +90,9 @@ def _can_trade_workers_for_cache(ctx: DecisionContext) -> bool:
     """Return whether cache and workers share a container, and the operator can change both without a restart."""
     policy = ctx.policy
     are_both_tuned = policy.cache.mode is Mode.AUTO and policy.workers.mode is Mode.AUTO
-    return are_both_tuned and not policy.cache.in_sidecar and not ctx.target.restart_delivery
+    is_cache_in_gate = policy.cache.in_sidecar
+    does_change_restart_pods = ctx.target.restart_delivery
+    return are_both_tuned and not is_cache_in_gate and not does_change_restart_pods
 
 
 def _bytes_in_use(ctx: DecisionContext, cache_size: int) -> float:
@@ -118,8 +120,10 @@ def _worker_demand(ctx: DecisionContext, work: Work, proposed_workers: int) -> _
     """
     policy = ctx.policy
     fewest_pods = max(policy.replicas.min, 1)
+    # These are runs of all pods together: the forecast, the present load, and the recent needs with their headroom.
     loads = [work.forecast_load, work.load, *(sample.value for sample in ctx.state.slot_history)]
-    peak_runs = max(max(loads) / fewest_pods, ctx.amount(SignalName.IN_FLIGHT_MAX))
+    runs_in_busiest_pod = ctx.amount(SignalName.IN_FLIGHT_MAX)
+    peak_runs = max(max(loads) / fewest_pods, runs_in_busiest_pod)
     for_usual_load = SPARE_WORKERS * median(loads) / fewest_pods
     stated_workers = max(policy.workers.initial or DEFAULT_WORKERS, policy.workers.min)
     workers = ceil(min(proposed_workers, max(peak_runs, for_usual_load, stated_workers)))
@@ -128,9 +132,10 @@ def _worker_demand(ctx: DecisionContext, work: Work, proposed_workers: int) -> _
 
 def _new_cache_size(ctx: DecisionContext, cache_size: int, bounds: Range, needed_workers: int) -> int | None:
     """Return the size that the user has just set or that the cache would grow to, or None if the size stays."""
+    # The cache has not been tuned yet in this decision, so only an edit can have changed its size.
     if cache_size != ctx.live.cache.max_bytes:
         return cache_size
-    if ctx.policy.paused_scale_out:
+    if ctx.policy.paused_scale_out:  # That pause also keeps the cache from growing.
         return None
     available_bytes = min(free_bytes(ctx, needed_workers, conservative=True) or 0, bounds.max)
     return next_larger_size(ctx, cache_size, available_bytes)
@@ -140,6 +145,7 @@ def _most_workers_beside_cache(ctx: DecisionContext, cache_bytes: float, bounds:
     """Return the most workers from `fewest` to `most` that leave `cache_bytes` free, or `fewest` if none do."""
     for workers in range(most, fewest, -1):
         unused_bytes = free_bytes(ctx, workers, conservative=True)
+        # If the free memory is unknown, no worker is given up for a guess.
         if unused_bytes is None or bounds.clamped(unused_bytes) >= cache_bytes:
             return workers
     return fewest

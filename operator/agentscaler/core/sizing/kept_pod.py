@@ -25,10 +25,10 @@ from agentscaler.core.sizing.proposal import Proposal
 from agentscaler.core.sizing.replacement_round import (
     Progress,
     drain_old_pods,
-    hold_new_pods,
     is_blocked,
     is_service_known,
     override_replicas,
+    protect_new_pods,
 )
 
 
@@ -40,19 +40,21 @@ def keep_instead_of_draining(
     Args:
         ctx: The context.
         leak: The leak, with or without a kept pod.
-        progress: The step that the round would take.
-        proposal: The proposal without that step.
+        progress: What the round would do in this decision.
+        proposal: The proposal before the round has changed it.
     """
     replacement = progress.replacement
-    if replacement is None or not progress.proposal.leaving_pod:
+    is_about_to_drain = bool(progress.proposal.leaving_pod)
+    if replacement is None or not is_about_to_drain:
         return leak, progress
+    # One kept pod is enough. None is kept if the leak is proven, has done harm, or cannot be watched safely.
     if leak.kept_pod or not should_keep_pod(ctx, leak):
         return leak, progress
 
     with_kept_pod = update_deadline(ctx, replace(leak, kept_pod=replacement.pod))
     if with_kept_pod.kept_until <= ctx.now:  # The pod is already as close to its limit as a kept pod may get.
         return replace(leak, is_proven=True), progress
-    return with_kept_pod, Progress(_without_first_pod(replacement), hold_new_pods(ctx, replacement, proposal))
+    return with_kept_pod, Progress(_without_first_pod(replacement), protect_new_pods(ctx, replacement, proposal))
 
 
 def _without_first_pod(replacement: Replacement) -> Replacement | None:
@@ -61,7 +63,7 @@ def _without_first_pod(replacement: Replacement) -> Replacement | None:
         return None
     return Replacement(
         pod=replacement.others[0],
-        held_bytes=0.0,
+        held_bytes=0.0,  # Only the first pod's memory was recorded. With 0, this pod never counts as recovered.
         replicas=replacement.replicas + 1,
         others=replacement.others[1:],
     )
@@ -80,8 +82,8 @@ def update_deadline(ctx: DecisionContext, leak: Leak) -> Leak:
     return replace(leak, kept_until=ctx.now + seconds_to_keep(ctx, leak, kept_pod.held_bytes))
 
 
-def hold_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Proposal:
-    """Keep one more pod than the load needs while a pod is kept."""
+def protect_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Proposal:
+    """While there is a kept pod, give the service one more replica than the load needs."""
     if not leak.kept_pod:
         return proposal
     bounds = ctx.policy.replicas
@@ -90,10 +92,12 @@ def hold_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Prop
     need = max(bounds.min, proposal.needed or 0, 1)
     with_successor = min(need + 1, bounds.max)
     is_scale_out = proposed_replicas > current
-    if is_scale_out or not 0 < proposed_replicas < with_successor:
+    # A scale-out removes no pod, and a scale-in to zero is meant to remove them all.
+    lacks_room_for_successor = 0 < proposed_replicas < with_successor
+    if is_scale_out or not lacks_room_for_successor:
         return proposal
-    # An ordinary scale-in would take the extra pod, so the count is held at one above the need. Normally that only
-    # keeps a pod that already runs. At the user's minimum, a replica is added, because removing the kept pod later
+    # An ordinary scale-in would take the extra pod, so the count stays at one above the need. Normally that only
+    # spares a pod that already runs. At the user's minimum, a replica is added, because removing the kept pod later
     # would otherwise take the service below that minimum.
     replicas = with_successor if current <= bounds.min else min(with_successor, current)
     why = f"pod {leak.kept_pod} stays beside its successor, to show whether its memory levels off"
@@ -101,7 +105,7 @@ def hold_successor(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Prop
 
 
 def should_be_removed(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> bool:
-    """Return whether the kept pod has to be removed now, even if the load would keep it."""
+    """Return whether the kept pod has to be removed now, even if the load could use it."""
     if not leak.kept_pod or ctx.target.pod_memory is None:
         return False
     is_due = ctx.now >= leak.kept_until or _blocks_other_rounds(ctx, proposal)
@@ -114,6 +118,7 @@ def remove(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak, 
     replicas = ctx.target.ready_replicas - 1
     progress = drain_old_pods(Replacement(leak.kept_pod, held_bytes=0.0, replicas=replicas), proposal, replicas)
     is_proven = ctx.now >= leak.kept_until and is_service_known(ctx)
+    # `seen_at` notes that the leak has just been confirmed. Without that, the operator would forget it after a while.
     return replace(leak, seen_at=ctx.now, is_proven=is_proven, kept_pod="", kept_until=0.0), progress
 
 
@@ -126,7 +131,8 @@ def _blocks_other_rounds(ctx: DecisionContext, proposal: Proposal) -> bool:
     is_at_maximum = ctx.target.replicas >= maximum
     load_needs_fewer = (proposal.needed or 0) < maximum
     has_other_old_pods = maximum > 2  # Of two pods, the other one is the young successor.
-    return ctx.state.replacement is None and is_at_maximum and load_needs_fewer and has_other_old_pods
+    is_between_rounds = ctx.state.replacement is None
+    return is_between_rounds and is_at_maximum and load_needs_fewer and has_other_old_pods
 
 
 def _is_no_pod_starting(ctx: DecisionContext) -> bool:
@@ -137,4 +143,5 @@ def _is_no_pod_starting(ctx: DecisionContext) -> bool:
     target = ctx.target
     if target.ready_replicas < target.replicas:
         return is_blocked(ctx)
+    # With more ready pods than replicas, an earlier scale-in is still in progress.
     return target.ready_replicas == target.replicas

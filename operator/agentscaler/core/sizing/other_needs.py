@@ -52,8 +52,9 @@ def external_replicas(ctx: DecisionContext) -> int | None:
     if standby.request:
         # The service has no ready pod, and a request has arrived at the standby.
         return replicas_for(standby.held_runs, planned_runs(ctx, ctx.current.workers))
-    background_slots = background.runs(ctx) * (1.0 + background.HEADROOM)
-    return replicas_for(background_slots, background_runs_per_pod(ctx), minimum=0)
+    # What remains are the runs that continue after their response. Most services have none, and get 0.
+    runs_with_headroom = background.runs(ctx) * (1.0 + background.HEADROOM)
+    return replicas_for(runs_with_headroom, background_runs_per_pod(ctx), minimum=0)
 
 
 def explain_external(ctx: DecisionContext, replicas: int) -> Need:
@@ -77,7 +78,9 @@ def explain_external(ctx: DecisionContext, replicas: int) -> Need:
 
 def objective_replicas(ctx: DecisionContext) -> int:
     """Return the replicas that the objectives for latency, errors and memory need, or 0."""
-    replicas = max(experiment.replicas(ctx), crowding.memory_replicas(ctx))
+    for_latency_and_errors = experiment.replicas(ctx)
+    for_memory = crowding.memory_replicas(ctx)
+    replicas = max(for_latency_and_errors, for_memory)
     return min(replicas, REPLICA_COUNT_BOUND)
 
 
@@ -92,7 +95,7 @@ def explain_objective(ctx: DecisionContext, replicas: int) -> Need:
         return Need(replicas, Reason.MEMORY_LIMITED, why)
 
     objective = ctx.state.experiment.objective
-    attempt = ctx.state.experiment.attempt
+    attempt = ctx.state.experiment.attempt  # The test with more or fewer pods that is in progress, if any.
     if attempt is None:
         why = f"the {objective} objective needs {replicas_text} at this load"
     elif attempt.adds:
@@ -105,7 +108,11 @@ def explain_objective(ctx: DecisionContext, replicas: int) -> Need:
 
 def unknown_capacity_replicas(ctx: DecisionContext) -> int:
     """Return the replicas that keep the load per pod near what pods have been seen to serve, or 0."""
-    replicas = max(peak.replicas(ctx), steps.replicas_for_growth(ctx))
+    # A pod that has never held more than 4 runs may have only 4 threads, so that peak bounds the runs per pod.
+    for_peak_runs = peak.replicas(ctx)
+    # A growing load must not take the pods far beyond the load at which they have met the objectives.
+    for_growth = steps.replicas_for_growth(ctx)
+    replicas = max(for_peak_runs, for_growth)
     return min(replicas, REPLICA_COUNT_BOUND)
 
 

@@ -55,7 +55,10 @@ class Proposal:
     def set(
         self, rule: str, setting: SettingName, value: int | Cache | Breaker, reason: Reason, message: str
     ) -> Proposal:
-        """Return the proposal with a new value for one setting, and a step that explains it if the value differs."""
+        """Return the proposal with a new value for one setting, and a step that explains it if the value differs.
+
+        `agentscaler explain` prints the step with its `rule`, a short label such as `plan`, and its `message`.
+        """
         settings = with_value(self.settings, setting, value)
         if settings == self.settings:
             return self
@@ -71,7 +74,7 @@ class _Clamp(NamedTuple):
 
 
 def replicas_for(runs: float, runs_per_pod: float, minimum: int = 1) -> int:
-    """Return the replicas that hold this many runs, rounded up."""
+    """Return the replicas that hold this many runs, rounded up. Even an infinite load gives a finite count."""
     exact_replicas = min(runs / runs_per_pod, REPLICA_COUNT_BOUND)
     return max(ceil(exact_replicas - ROUNDING_ERROR), minimum)
 
@@ -111,6 +114,7 @@ def _binding_limits(proposed_value: int, limits: list[Limit], clamps: list[_Clam
     The user thus sees in advance what would hold the setting next. In the module's example, raising the maximum of 6
     would give 8 replicas and not 3, because stabilization would then bind.
     """
+    # A limit binds only while the final value differs from the proposed one. Two limits can cancel each other out.
     while clamps and clamps[-1].value != proposed_value:
         last_clamp = clamps[-1]
         binding = _strongest_limit(proposed_value, limits, last_clamp)

@@ -42,6 +42,7 @@ def pod_memory_lookback(policy: Policy, state: ControllerState) -> float | None:
     if not policy.replaces_leaking_pods:
         return None
     leak = state.leak
+    # A pod may soon be due for replacement, is being watched, or is being replaced.
     if leak is not None and (leak.is_urgent or leak.kept_pod or state.replacement):
         return lookback_seconds(leak)
     # Leak detection usually watches only the largest pod. It watches each pod if the largest could hide another's leak.
@@ -55,9 +56,10 @@ def obstacle(ctx: DecisionContext) -> str:
     target = ctx.target
     if policy.state_in_memory:
         return "Pods are not replaced, because they keep state in memory."
-    if target.ignores_readiness:
+    if target.ignores_readiness:  # A StatefulSet, for example, has no deletion cost.
         return "Pods are not replaced, because this kind of workload chooses the pods to remove."
-    if ctx.knowledge is Knowledge.EXTERNAL or target.worker_gate:
+    takes_jobs_from_broker = ctx.knowledge is Knowledge.EXTERNAL or target.worker_gate
+    if takes_jobs_from_broker:
         return "Pods are not replaced, because their running jobs are unknown."
     if not policy.replaces_leaking_pods:
         return "Set spec.replaceLeakingPods to true to replace pods before that."
@@ -67,6 +69,7 @@ def obstacle(ctx: DecisionContext) -> str:
         return "Pods are not replaced while scaling is paused."
     if target.conflict:
         return "Pods are not replaced while another controller sets the replica count."
+    # A round in progress or a kept pod has added a replica itself, so the maximum is no obstacle then.
     has_successor = ctx.state.replacement is not None or bool(ctx.state.leak and ctx.state.leak.kept_pod)
     if target.replicas >= policy.replicas.max and not has_successor:
         return "A replacement needs one more replica than the maximum allows. Raise spec.tuning.replicas.max."
@@ -79,6 +82,7 @@ def replace_leaking_pod(ctx: DecisionContext, proposal: Proposal) -> tuple[Decis
     if leak is None and ctx.state.replacement is None:
         return ctx, proposal
     if leak is None or _cancels_round(ctx):
+        # Forget the round. The ordinary rules remove any replica that it has added.
         return replace(ctx, state=replace(ctx.state, replacement=None)), proposal
     leak, progress = _advance(ctx, leak, proposal)
     state = replace(ctx.state, leak=leak, replacement=progress.replacement)
@@ -98,7 +102,7 @@ def _advance(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> tuple[Leak
     leak = kept_pod.update_deadline(ctx, leak)
     if kept_pod.should_be_removed(ctx, leak, proposal):
         return kept_pod.remove(ctx, leak, proposal)
-    proposal = kept_pod.hold_successor(ctx, leak, proposal)
+    proposal = kept_pod.protect_successor(ctx, leak, proposal)
 
     replacement = ctx.state.replacement
     if replacement is None:

@@ -3,14 +3,14 @@
 The module `replacement` calls this one in each decision while a memory leak is known. An *old pod* is a leaking pod
 that must be gone before it runs out of memory. To *drain* a pod is to remove it and let it finish its runs.
 
-A round has four steps:
+A round has four phases:
 
 1. Choose the old pods.
 2. Add one replica for each of them.
 3. When all pods are ready, remove those replicas again, and name the old pods as the ones to go.
 4. Wait until the old pods have drained.
 
-The state does not say which step is next. That follows from the live pods, so a restarted operator resumes the round.
+The state does not say which phase is next. That follows from the live pods, so a restarted operator resumes the round.
 
 Rounds follow one another, so a pod's remaining time is counted in rounds. Example: three pods have time left for 1.5,
 1.8 and 2 rounds. With one pod per round, the third would be gone only after 3 rounds. The first round therefore
@@ -69,17 +69,19 @@ def is_blocked(ctx: DecisionContext) -> bool:
 
 def is_service_known(ctx: DecisionContext) -> bool:
     """Return whether the metrics are complete, the workload could be read, and no rollout is changing its pods."""
-    return ctx.knowledge is Knowledge.KNOWN and not ctx.target.remembered and not ctx.target.rolling_out
+    is_workload_unreadable = ctx.target.remembered
+    return ctx.knowledge is Knowledge.KNOWN and not is_workload_unreadable and not ctx.target.rolling_out
 
 
 def begin_round(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Replacement | None:
     """Choose the old pods of a new round. Return None if no pod is due yet, or if no round can begin now."""
     pods = ctx.target.pod_memory
+    # A round needs the memory of each pod, and is useless while new pods do not start.
     if pods is None or not is_service_known(ctx) or blocking_pod(ctx):
         return None
     proposed_replicas = proposal.settings.replicas
     free_replicas = ctx.policy.replicas.max - proposed_replicas
-    if proposed_replicas <= 0 or free_replicas <= 0:
+    if proposed_replicas <= 0 or free_replicas <= 0:  # All pods go anyway, or the maximum leaves no room for a new one.
         return None
 
     candidates = _candidates(ctx, leak, pods)
@@ -92,6 +94,7 @@ def begin_round(ctx: DecisionContext, leak: Leak, proposal: Proposal) -> Replace
 
 def _candidates(ctx: DecisionContext, leak: Leak, pods: tuple[PodMemory, ...]) -> list[_Candidate]:
     """Return the serving pods that have grown as the leak predicts or can grow no more, the most urgent first."""
+    # `held_bytes` is a pod's memory now, and `earlier_bytes` its memory `lookback_seconds` ago.
     min_growth_bytes = MIN_OWN_GROWTH * leak.bytes_per_second * lookback_seconds(leak)
     candidates = []
     for pod in pods:
@@ -99,6 +102,7 @@ def _candidates(ctx: DecisionContext, leak: Leak, pods: tuple[PodMemory, ...]) -
         if pod.name == leak.kept_pod or not is_serving or not pod.held_bytes:
             continue
         has_grown = pod.earlier_bytes is not None and pod.held_bytes - pod.earlier_bytes >= min_growth_bytes
+        # A pod near its heap limit stops growing, but its runs are about to fail.
         if has_grown or is_near_ceiling(ctx, leak, pod.held_bytes):
             candidates.append(_Candidate(rounds_left(ctx, leak, pod.held_bytes), pod.name, pod.held_bytes))
     return sorted(candidates)
@@ -118,20 +122,20 @@ def _pods_per_round(candidates: list[_Candidate]) -> int:
         # With one pod per round, this pod would be gone after `position` rounds.
         is_due = candidate.rounds_left <= position
         if is_due:
-            whole_rounds = ceil(max(candidate.rounds_left, 1))
+            whole_rounds = ceil(max(candidate.rounds_left, 1))  # Even an overdue pod takes one round to replace.
             pods_per_round = max(pods_per_round, ceil(position / whole_rounds))
     return pods_per_round
 
 
 def continue_round(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Progress:
-    """Find the step that the round has reached, and take it. End the round if it is complete or has lost its point."""
+    """Find the phase that the round has reached, and act on it. End the round if it is complete or pointless."""
     pods = ctx.target.pod_memory
-    if pods is None:
-        return Progress(replacement, hold_new_pods(ctx, replacement, proposal))
+    if pods is None:  # The pods could not be read, so the round waits.
+        return Progress(replacement, protect_new_pods(ctx, replacement, proposal))
     pods_by_name = {pod.name: pod for pod in pods}
     old_pods = [pods_by_name[name] for name in (replacement.pod, *replacement.others) if name in pods_by_name]
     if any(pod.terminating for pod in old_pods):
-        # Step 4: the scale-in has happened.
+        # Phase 4: the scale-in has happened.
         return Progress(_wait_for_drain(ctx, replacement), proposal)
 
     first_pod = pods_by_name.get(replacement.pod)
@@ -170,6 +174,7 @@ def _replicas_after_round(ctx: DecisionContext, replacement: Replacement, propos
         # The result stays one below the user's maximum, which leaves room for one new pod. Otherwise a service whose
         # load needs the maximum could not finish the round.
         highest_count = bounds.max - 1
+        # The proposed count may still include this round's new pods, so only the load's own need counts.
         for_load = min(proposed_replicas, proposal.needed or 0, highest_count)
     return max(replacement.replicas, bounds.min, for_load)
 
@@ -204,19 +209,19 @@ def _add_or_drain(
     is_scale_in_pending = len(staying_pods) > current  # The ReplicaSet has not carried out the last scale-in yet.
     is_memory_known = old_pods[0].held_bytes is not None
     if is_service_known(ctx) and is_memory_known and not is_scale_in_pending:
-        # Step 2: set the count to one additional replica for each old pod.
+        # Phase 2: set the count to one additional replica for each old pod.
         can_add_missing_pods = current < replicas_with_new_pods and not is_blocked(ctx)
         if can_add_missing_pods or have_only_some_started:
             pronoun = "their" if replacement.others else "its"
             why = f"{_describe_leak(replacement)}, so {pronoun} replacement starts"
             return Progress(replacement, override_replicas(proposal, replicas_with_new_pods, why))
-        # Step 3. All pods must be ready, because Kubernetes would remove a pod that is not ready instead of an old one.
+        # Phase 3. All pods must be ready, because Kubernetes would remove an unready pod instead of an old one.
         are_new_pods_ready = ready_pods == current and current > final_replicas
         # Like any scale-in, this one waits until the pods have reported their new workers and their runs.
-        is_scale_in_held = ctx.target.workers_pending or ctx.target.pod_runs_unknown
-        if are_new_pods_ready and not is_scale_in_held:
+        must_scale_in_wait = ctx.target.workers_pending or ctx.target.pod_runs_unknown
+        if are_new_pods_ready and not must_scale_in_wait:
             return _drain_added_replicas(ctx, replacement, proposal)
-    return Progress(replacement, hold_new_pods(ctx, replacement, proposal))
+    return Progress(replacement, protect_new_pods(ctx, replacement, proposal))
 
 
 def _drain_added_replicas(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Progress:
@@ -235,7 +240,7 @@ def drain_old_pods(replacement: Replacement, proposal: Proposal, replicas: int) 
     return Progress(replacement, replace(proposal, leaving_pod=replacement.pod))
 
 
-def hold_new_pods(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Proposal:
+def protect_new_pods(ctx: DecisionContext, replacement: Replacement, proposal: Proposal) -> Proposal:
     """Keep an ordinary scale-in from removing the new pods, which the load does not need."""
     replicas_with_new_pods = replacement.replicas + 1 + len(replacement.others)
     minimum = min(ctx.target.replicas, replicas_with_new_pods, ctx.policy.replicas.max)
@@ -253,7 +258,12 @@ def _describe_leak(replacement: Replacement) -> str:
 
 
 def override_replicas(proposal: Proposal, replicas: int, why: str) -> Proposal:
-    """Set the replicas, and drop their earlier steps and binding limits, which no longer explain the count."""
+    """Set the replicas for a replacement, and make that the only explanation of the count.
+
+    A proposal lists the *steps* that have changed each setting, and the limits that have bound it. Those of the
+    replicas no longer explain the count, so they are dropped. The count is first put back to its value before the first
+    step, so that the user reads one change from the live count to the new one.
+    """
     settings = proposal.settings
     first_step = next((step for step in proposal.steps if step.setting is SettingName.REPLICAS), None)
     if first_step is not None and isinstance(first_step.before, int):

@@ -78,6 +78,7 @@ def background_runs_per_pod(ctx: DecisionContext) -> int:
 
 def _workers_in_pods(ctx: DecisionContext, workers: int | None) -> int:
     """Return the workers that the pods have. An increase counts only once the pods report it."""
+    # The first known value counts: the proposed workers, the present ones, the user's initial value, or an assumption.
     proposed = workers if _counts_on_proposed_workers(ctx) else None
     expected = proposed or ctx.applied_workers or ctx.policy.workers.initial or _assumed_workers(ctx)
     reported = ctx.value(SignalName.WORKER_LIMIT)
@@ -97,4 +98,5 @@ def _counts_on_proposed_workers(ctx: DecisionContext) -> bool:
 
 def _assumed_workers(ctx: DecisionContext) -> int:
     """Return the workers of a pod for which neither the user nor the pod states a limit."""
+    # If only the agent's own metrics show a pod's capacity, the trusted runs follow the load that it has served well.
     return trusted_runs(ctx) if ctx.has_unknown_capacity else DEFAULT_WORKERS

@@ -24,6 +24,9 @@ from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
 from agentscaler.core.sizing.stabilization import limits_for_queue
 
+_RULE = "rest"
+"""The label of this change in `explain` and in decision records. It is unrelated to the package `core.rest`."""
+
 
 def needs_no_pods(ctx: DecisionContext) -> bool:
     """Return whether a service without external demand has nothing to do."""
@@ -37,14 +40,15 @@ def propose_zero_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     sleep_policy = ctx.policy.replicas.sleep
     if sleep_policy is not None:  # The idle time has already passed, so no window applies.
         why = f"the service was unused for {sleep_policy.idle_seconds} s"
-        return replace(proposal, needed=0).set("rest", SettingName.REPLICAS, 0, Reason.IDLE, why)
+        return replace(proposal, needed=0).set(_RULE, SettingName.REPLICAS, 0, Reason.IDLE, why)
 
     limits = tuple(limits_for_queue(ctx, need=0)) if _waits_for_stabilization_window(ctx) else ()
     proposal = replace(proposal, needed=0, limits=limits)
-    if queue.idles(ctx):
-        return proposal.set("rest", SettingName.REPLICAS, 0, Reason.IDLE, "the queue is empty")
+    is_queue_worker_with_zero_minimum = queue.idles(ctx)
+    if is_queue_worker_with_zero_minimum:
+        return proposal.set(_RULE, SettingName.REPLICAS, 0, Reason.IDLE, "the queue is empty")
     why = "the service is idle, and a schedule allows zero replicas"
-    return proposal.set("rest", SettingName.REPLICAS, 0, Reason.SCHEDULED, why)
+    return proposal.set(_RULE, SettingName.REPLICAS, 0, Reason.SCHEDULED, why)
 
 
 def _are_pods_idle(ctx: DecisionContext) -> bool:
@@ -58,7 +62,7 @@ def _are_pods_idle(ctx: DecisionContext) -> bool:
         return False
     if _waits_for_stabilization_window(ctx):
         return not ctx.amount(SignalName.REQUEST_RATE_60)  # Short runs can start and end between two scrapes.
-    return ctx.value(SignalName.REQUEST_RATE_600) == 0
+    return ctx.value(SignalName.REQUEST_RATE_600) == 0  # No run has ended for ten minutes. An unknown rate is not 0.
 
 
 def _waits_for_stabilization_window(ctx: DecisionContext) -> bool:
@@ -67,4 +71,5 @@ def _waits_for_stabilization_window(ctx: DecisionContext) -> bool:
     Normally, the pod stays until no run has ended for ten minutes, and the result is False. Queue workers, and pods
     that do not count their completed runs, wait for the stabilization window instead, as in any other scale-in.
     """
-    return queue.idles(ctx) or ctx.knowledge is Knowledge.EXTERNAL or ctx.has_only_gauge
+    is_queue_worker = queue.idles(ctx) or ctx.knowledge is Knowledge.EXTERNAL
+    return is_queue_worker or ctx.has_only_gauge

@@ -48,8 +48,9 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     if policy.mode is Mode.OFF:
         return proposal
     proposal = _with_initial_workers(ctx, proposal)
-    if ctx.target.worker_gate:
-        # These pods take jobs from a message broker. No run passes through their gate, so there is nothing to measure.
+    takes_jobs_from_broker = ctx.target.worker_gate
+    if takes_jobs_from_broker:
+        # No run passes through the gate of such a pod, so there is nothing to measure.
         return proposal
 
     work = ctx.work
@@ -61,7 +62,8 @@ def compute_workers(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     safe_runs = _safe_runs(ctx, runs_in_memory)
     maximum = _maximum_workers(ctx, work)
     new_workers = min(max(safe_runs, policy.min), maximum)
-    min_gain = MIN_GAIN_WITH_RESTART if ctx.target.restart_delivery else MIN_GAIN
+    does_change_restart_pods = ctx.target.restart_delivery
+    min_gain = MIN_GAIN_WITH_RESTART if does_change_restart_pods else MIN_GAIN
     if new_workers < min_gain * current_workers:
         return proposal
     # A recommendation is not applied, so it need not wait for a reliable estimate.
@@ -107,17 +109,18 @@ def _maximum_workers(ctx: DecisionContext, work: Work) -> int:
 def _may_wait_inside_agent(ctx: DecisionContext) -> bool:
     """Return whether slow or failing runs suggest that the agent already has more runs than it can serve."""
     capacity = ctx.state.capacity
-    # The first sign is that runs were slower in fuller pods. The second is that more runs fail than the objective
-    # allows.
-    return is_doubtful(capacity.proof, capacity.proven_concurrency) or budget_burns(ctx)
+    were_fuller_pods_slower = is_doubtful(capacity.proof, capacity.proven_concurrency)
+    # The error budget burns if more runs fail than the objective allows.
+    return were_fuller_pods_slower or budget_burns(ctx)
 
 
 def _is_memory_estimate_current(ctx: DecisionContext, work: Work) -> bool:
     """Return whether the memory samples reflect the present runs well enough to add workers."""
-    grown = ctx.state.grown
-    # Pods use more memory than their runs explain, and the new memory per run has not been measured yet.
-    is_growth_unconfirmed = grown is not None and not grown.value
-    if is_growth_unconfirmed:
+    # This sample exists while pods use more memory than their runs explain. Its value is the new memory per run, or 0
+    # until that has been measured.
+    larger_runs = ctx.state.grown
+    is_new_run_size_unknown = larger_runs is not None and not larger_runs.value
+    if is_new_run_size_unknown:
         return False
     if work.surge:
         # More workers are urgent, so one scrape after the last change of the workers or the cache is enough.

@@ -12,13 +12,13 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.api.quantity import format_size
 from agentscaler.core.estimators.memory.footprint import fitted_line
-from agentscaler.core.learn import restore
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Behavior, Mode, ScalingRules, WorkerPolicy
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState, Lateness
 from agentscaler.core.model.target import Pod
+from agentscaler.core.restore import restore
 from agentscaler.stored.stored_state import decode, encode
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.flow import BASE_BYTES, RUN_BYTES, Flow

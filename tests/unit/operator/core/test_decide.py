@@ -27,7 +27,7 @@ from agentscaler.core.model.policy import (
 from agentscaler.core.model.settings import Breaker, Cache, SettingName
 from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
-from agentscaler.core.sizing.stabilization import SCALE_IN_WINDOW_SECONDS
+from agentscaler.core.sizing.windows import SCALE_IN_WINDOW_SECONDS
 from tests.support import ROOT
 from tests.support.core.worlds import (
     BUSY,

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.learn import restore
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
+from agentscaler.core.restore import restore
 from agentscaler.stored.stored_state import decode, encode
 from tests.support.core.worlds import POLICY, TARGET, Loop, blind, observe
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from agentscaler.core.learn import restore
 from agentscaler.core.model.observation import Health, Observation
 from agentscaler.core.model.policy import Behavior, ScalingRules
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
+from agentscaler.core.restore import restore
 from tests.support.core.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe
 
 HOLD_SECONDS = 300

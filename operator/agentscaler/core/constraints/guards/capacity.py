@@ -61,14 +61,15 @@ def scrape_timeouts(ctx: DecisionContext) -> Iterator[Limit]:
 def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
     """Cap the replicas where more pods would get no traffic or add no throughput, even while runs fail."""
     if is_rollout_stalled(ctx):
-        # The caps below count pods that serve runs. In a stalled rollout many replicas do not, so they would be too
-        # low.
+        # The caps below count pods that serve runs. Many replicas of a stalled rollout do not, so the caps would be
+        # too low.
         return
     # Clients that keep their connections can leave some pods idle while runs queue at others.
     replicas_with_traffic = reached_replicas(ctx)
     if replicas_with_traffic is not None:
         yield Limit(Cause.UNEVEN_LOAD, max=replicas_with_traffic, reported=True)
 
+    # During a backlog, the service grows further only if the last added pods have completed more runs.
     justified_replicas = bottleneck.replica_cap(ctx)
     if justified_replicas is None:
         return
@@ -81,11 +82,11 @@ def useless_pods(ctx: DecisionContext) -> Iterator[Limit]:
 def total_concurrency(ctx: DecisionContext) -> Iterator[Limit]:
     """Set the workers during a backlog.
 
-    An overloaded dependency can complete fewer runs than it would with less load. The operator may then limit the
-    concurrent runs of all pods together, and each pod gets its share as its workers. For example, a limit of 40 runs
-    gives each of 5 pods 8 workers. When the limit ends, the earlier workers return at once.
+    An overloaded dependency can complete fewer runs than it would with less load. The operator may then set a *total*
+    for the concurrent runs of all pods together, and each pod gets its share as its workers. For example, a total of 40
+    runs gives each of 5 pods 8 workers. When the total is lifted, the earlier workers return at once.
 
-    If there is a shared bottleneck but no such limit, the workers only stop growing.
+    If there is a shared bottleneck but no such total, the workers only stop growing.
     """
     backlog = ctx.state.backlog
     if backlog is None:
@@ -98,9 +99,11 @@ def total_concurrency(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def _cause_of_worker_share(backlog: Backlog) -> Cause:
+    """Return why the workers are fixed: for a known bottleneck, for a test with fewer runs, or to restore them."""
     if backlog.is_shared:
         return Cause.SHARED_BOTTLENECK
-    return Cause.FEWER_RUNS if backlog.limit else Cause.LIMIT_ENDED
+    has_total = bool(backlog.limit)
+    return Cause.FEWER_RUNS if has_total else Cause.LIMIT_ENDED
 
 
 def saturation(ctx: DecisionContext) -> Iterator[Limit]:
@@ -120,6 +123,7 @@ def saturation(ctx: DecisionContext) -> Iterator[Limit]:
         return
     cap = worker_cap(ctx)
     if cap is not None:
+        # The message names the ceiling itself, and not the slightly higher cap.
         ceiling = lowest_ceiling(ctx.state.capacity)
         numbers = {"ceiling": ceiling.runs if ceiling else cap}
         yield Limit(Cause.CEILING, max=cap, setting=SettingName.WORKERS, numbers=numbers)

@@ -40,12 +40,13 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
     Runs that fail quickly lower the load, and runs that hang raise it. Neither change shows the real demand.
     """
     replicas_before_outage = ctx.state.replicas_before_outage
-    if not replicas_before_outage:
+    is_outage_recorded = replicas_before_outage != 0
+    if not is_outage_recorded:
         if budget_burns(ctx):
             # There is no outage, but more runs fail than the error objective allows. The pods stay until the operator
             # can test whether more pods help.
             yield Limit(Cause.FAILING_RUNS, min=experiment.held_replicas(ctx))
-    elif provider.hides_demand(ctx):
+    elif provider.hides_demand(ctx):  # The provider still fails so badly that the load does not show the demand.
         yield from _outage_limits(ctx, replicas_before_outage)
     else:  # Metrics are missing, so the outage may or may not have ended. That does not block a scale-out.
         yield Limit(Cause.UNKNOWN_DEMAND, min=min(replicas_before_outage, ctx.current.replicas))
@@ -71,6 +72,7 @@ def _outage_limits(ctx: DecisionContext, replicas_before_outage: int) -> Iterato
     # If the gates keep new runs in their queues until the provider recovers, the gates of new pods would do the same.
     more_pods_help = provider.most_calls_succeed(ctx) and not provider.gates_hold_runs(ctx)
     growth = DEGRADED_GROWTH if more_pods_help else 1
+    # The cap is at least the current count, because it should only stop growth, and never remove a pod.
     yield Limit(cause, max=max(replicas_before_outage * growth, current), reported=True)
     yield Limit(cause, max=ctx.current.workers, setting=SettingName.WORKERS)
 
@@ -82,6 +84,7 @@ def missing_data(ctx: DecisionContext) -> Iterator[Limit]:
     # about missing metrics while they are still missing.
     if ctx.known_for_seconds < policy.window_seconds:
         yield from no_reduction(ctx, Cause.SHORT_HISTORY, seconds=policy.window_seconds)
+    # `EXTERNAL` means that the service follows a broker's queue, and its pods are not expected to report runs.
     if ctx.knowledge not in {Knowledge.KNOWN, Knowledge.EXTERNAL}:
         yield from no_reduction(ctx, Cause.UNKNOWN_DEMAND)
     if policy.replicas.external_target is not None and not queue.is_known(policy, ctx.observation):
@@ -89,8 +92,8 @@ def missing_data(ctx: DecisionContext) -> Iterator[Limit]:
         yield Limit(Cause.UNKNOWN_BACKLOG, min=ctx.current.replicas)
     if not ctx.current.replicas and queue.is_blind(ctx):  # A job may be waiting unnoticed, so one pod starts.
         yield Limit(Cause.UNKNOWN_QUEUE, min=1)
-    if ctx.target.remembered:
-        # The API server could not be read, so only an earlier state of the workload is known.
+    is_workload_unreadable = ctx.target.remembered  # The API server could not be read, so `target` may be outdated.
+    if is_workload_unreadable:
         yield from no_reduction(ctx, Cause.UNKNOWN_TARGET)
 
 

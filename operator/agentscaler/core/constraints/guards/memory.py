@@ -56,7 +56,8 @@ def _workers_that_fit(ctx: DecisionContext) -> Iterator[Limit]:
         return
     runs_that_fit = min(estimates)
     # `fit` includes a cap that OOM kills have set. If the result equals that cap, the user is told about the kills.
-    is_capped_by_kills = runs_that_fit >= int(ctx.state.pod_limit.max_workers)
+    cap_after_kills = int(ctx.state.pod_limit.max_workers)
+    is_capped_by_kills = runs_that_fit >= cap_after_kills
     cause = Cause.KILLS if is_capped_by_kills else Cause.MEMORY
     minimum = max(ctx.policy.workers.min, 1)
     yield Limit(cause, max=runs_that_fit, setting=SettingName.WORKERS, numbers={"runs": max(runs_that_fit, minimum)})
@@ -76,6 +77,7 @@ def _limits_above_objective(ctx: DecisionContext, excess_bytes: float) -> Iterat
             workers = max(workers, restorable_workers(ctx))
         yield Limit(Cause.MEMORY_PRESSURE, max=workers, setting=SettingName.WORKERS)
     cache_bytes = ctx.value(SignalName.CACHE_BYTES)
+    # A cache in the gate has its own container, so shrinking it would free none of the agent's memory.
     if cache_bytes is not None and not ctx.policy.cache.in_sidecar:
         smaller_size = whole_size(max(int(cache_bytes - excess_bytes), 0))
         yield Limit(Cause.MEMORY_PRESSURE, max=smaller_size, setting=SettingName.CACHE)

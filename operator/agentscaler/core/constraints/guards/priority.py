@@ -42,9 +42,10 @@ def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Limit]:
     if work is None:
         return
     workers = burst_workers(ctx)
-    if workers is None:
+    if workers is None:  # There is no burst, or its runs could not move to new pods.
         return
     other_limits = (limit for guard in GUARDS if guard is not leave_burst_for_new_pods for limit in guard(ctx))
+    # There is always at least one such limit, because `spec.bounds` yields the user's maximum.
     allowed_replicas = min(
         limit.max for limit in other_limits if limit.setting is SettingName.REPLICAS and limit.max is not None
     )

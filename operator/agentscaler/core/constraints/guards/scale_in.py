@@ -43,8 +43,10 @@ def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
     if not interrupted_runs_per_pod:
         return
     current = ctx.current.replicas
-    affordable_busy_pods = int(min(ctx.state.cut_budget_runs / interrupted_runs_per_pod, current))
+    budget_runs = ctx.state.cut_budget_runs
+    affordable_busy_pods = int(min(budget_runs / interrupted_runs_per_pod, current))
     minimum = current - idle_pods(ctx) - affordable_busy_pods
+    # The message gives a number only if it comes from measured run durations, and not from a cautious assumption.
     if is_share_measured(ctx):
         risk = f"would interrupt {rounded(interrupted_runs_per_pod)} run(s) on average"
     else:
@@ -61,7 +63,8 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
     """
     # This guard applies only to queue workers: pods that export no runs, or whose gate handles only model calls.
     follows_queue_alone = ctx.knowledge is Knowledge.EXTERNAL
-    if not follows_queue_alone and not ctx.target.worker_gate:
+    has_gate_only_for_calls = ctx.target.worker_gate
+    if not follows_queue_alone and not has_gate_only_for_calls:
         return
     jobs = queue.running_jobs(ctx)
     if jobs is None and background.has_failed(ctx):
@@ -74,6 +77,7 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
     if busy_pods is not None:
         yield Limit(Cause.BUSY_WORKERS, min=min(started_replicas, busy_pods), reported=True)
     elif follows_queue_alone and jobs != 0 and not queue.finishes_jobs(ctx):
+        # Some job is running, or the broker does not say (None). Any started pod may have it.
         cause = Cause.UNKNOWN_JOBS if jobs is None else Cause.RUNNING_JOBS
         yield Limit(cause, min=started_replicas, reported=True)
 
@@ -123,6 +127,7 @@ def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
         removable_pods = 0 if removal.in_progress else idle_pods_in_front + 1
         yield Limit(Cause.PREVIOUS_ORDINAL, min=replicas - removable_pods)
 
+    # The scale-in stops before the first pod whose work may outlast the grace period.
     drainable = drainable_pods(ctx, removal)
     if drainable < len(pods_in_order):
         busy_pod = pods_in_order[drainable]

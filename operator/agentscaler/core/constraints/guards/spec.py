@@ -46,6 +46,7 @@ def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
         yield from no_reduction(ctx, Cause.PAUSED_SCALE_IN)
     if ctx.policy.paused_scale_out:
         for setting in _BOUNDED_SETTINGS:
+            # The ScalingLimited condition reports replicas and workers that cannot grow, but not a cache.
             is_reported = setting is not SettingName.CACHE
             yield Limit(
                 Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, setting), setting=setting, reported=is_reported
@@ -81,7 +82,8 @@ def reachability(ctx: DecisionContext) -> Iterator[Limit]:
     """
     if ctx.policy.replicas.sleep is None:
         return
-    if sleep.standby(ctx).request:
+    is_request_waiting = bool(sleep.standby(ctx).request)
+    if is_request_waiting:
         yield Limit(Cause.HELD_REQUEST, min=1)
     elif sleep.obstacle(ctx):
         yield Limit(Cause.CANNOT_SLEEP, min=1)

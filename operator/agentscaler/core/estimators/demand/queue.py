@@ -111,8 +111,8 @@ def is_blind(ctx: DecisionContext) -> bool:
     """Return whether the queries of the queue have failed, so that a new job could go unnoticed."""
     if ctx.policy.replicas.queue is None or is_known(ctx.policy, ctx.observation):
         return False
-    # Incomplete data, which gives a lower bound, is tolerated for a short time, as after one failed query. `core.learn`
-    # sets `known_since` to None once the data has been incomplete for longer.
+    # Incomplete data, which gives a lower bound, is tolerated for a short time, as after one failed query.
+    # `core.visibility` sets `known_since` to None once the data has been incomplete for longer.
     is_brief_gap = has_lower_bound(ctx.policy, ctx.observation) and ctx.state.known_since is not None
     return not is_brief_gap
 

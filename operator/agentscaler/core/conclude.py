@@ -1,0 +1,156 @@
+"""The last part of a decision: turn the computed settings into a `Decision`.
+
+`decide` passes in a *proposal*: the settings that it has computed, with the reason for each change. Those settings are
+the *recommendation*. This module chooses which of them are applied, and adds everything else that a decision contains:
+
+- the explanation for the user: conditions, a reason and a summary;
+- the *hints*, which are values that the pods receive in addition to the four settings, such as `preferred_runs`;
+- the *controller state*, which is what the operator remembers about the service until the next decision.
+
+Example: the proposal has 8 replicas, and the service has 5. The user has set the mode of the replicas to Recommend. The
+decision then recommends 8 replicas, applies 5, and names the mode as the cause of the difference.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.modes import apply_modes, manual_overrides
+from agentscaler.core.constraints.ranges import clamp_to_ranges
+from agentscaler.core.estimators.concurrency.capacity import trusted_runs
+from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.estimators.memory.nesting import extra_runs
+from agentscaler.core.estimators.removal.drain import cut_budget_after
+from agentscaler.core.estimators.startup import starting_pods
+from agentscaler.core.explanation.conditions import conditions
+from agentscaler.core.explanation.diagnosis import diagnose
+from agentscaler.core.explanation.hpa import hpa_replicas
+from agentscaler.core.explanation.summary import reason_and_summary
+from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.settings import SettingName, Settings
+from agentscaler.core.model.state import Change, ControllerState
+from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.edits import initial_values
+from agentscaler.core.sizing.headroom import required_slots
+from agentscaler.core.sizing.proposal import Proposal
+from agentscaler.core.sizing.runs_per_pod import effective_workers
+from agentscaler.core.sizing.scout import scout_runs
+
+
+def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
+    """Return the decision for a finished proposal. `Decision` describes each field."""
+    recommended = replace(
+        proposal.settings,
+        cache=clamp_to_ranges(proposal.settings.cache, ctx.policy.cache),
+        breaker=clamp_to_ranges(proposal.settings.breaker, ctx.policy.breaker),
+    )
+    settings = apply_modes(ctx, recommended)
+    proposal = _with_manual_overrides(ctx, proposal, recommended, settings)
+    state = _next_state(ctx, settings)
+    diagnosis = diagnose(ctx)
+    reason, summary = reason_and_summary(ctx, proposal, settings, diagnosis)
+    work = ctx.work
+    # A flag that does not apply is None instead of False, like the other optional fields of a decision.
+    return Decision(
+        current=ctx.live,
+        settings=settings,
+        recommended=recommended,
+        diagnosis=diagnosis,
+        steps=proposal.steps,
+        conditions=conditions(ctx, proposal, state, settings.replicas),
+        state=state,
+        reason=reason,
+        summary=summary,
+        needed=proposal.needed,
+        binding_limits=proposal.binding_limits,
+        is_count_requested=_is_count_requested(ctx, proposal) or None,
+        from_queue=_follows_queue_totals(ctx) or None,
+        work=work,
+        demand_runs=work.forecast_load if work else None,
+        margin_runs=required_slots(ctx, work) - work.sustained_load if work else None,
+        hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
+        horizon_seconds=state.capacity.horizon_seconds,
+        preferred_runs=_preferred_runs(ctx, settings.workers),
+        trial_runs=scout_runs(ctx, settings.workers),
+        extra_runs=extra_runs(ctx, settings.workers),
+        standby=sleep.needs_standby(ctx, settings.replicas) or None,
+        leaving_pod=proposal.leaving_pod,
+    )
+
+
+def _with_manual_overrides(
+    ctx: DecisionContext, proposal: Proposal, recommended: Settings, settings: Settings
+) -> Proposal:
+    """Tell the user if a mode, or another controller such as an HPA, keeps a setting from following the recommendation.
+
+    The *binding limits* are the bounds that have determined a setting, the strongest first. A mode or another
+    controller overrides them all, so it goes to the front.
+    """
+    limits = (*manual_overrides(ctx, recommended, settings, proposal.binding_limits), *proposal.binding_limits)
+    # Users ask about the replicas most often. The sort is stable, so the limits of each setting keep their order.
+    replicas_first = sorted(limits, key=lambda limit: limit.setting is not SettingName.REPLICAS)
+    return replace(proposal, binding_limits=tuple(replicas_first))
+
+
+def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
+    """Return whether the count comes from a change of `spec.replicas` or a schedule's maximum, and not from load."""
+    # `current` differs from `live` only in the decision that follows an edit of `spec.replicas`.
+    has_spec_changed = ctx.current != ctx.live and not ctx.is_stopped
+    return has_spec_changed or any(
+        limit.cause is Cause.SCHEDULE and limit.max is not None for limit in proposal.applied_limits
+    )
+
+
+def _follows_queue_totals(ctx: DecisionContext) -> bool:
+    """Return whether the count follows a broker's queue, and no pod is known to be busy."""
+    return ctx.knowledge is Knowledge.EXTERNAL and not queue.max_busy_pods(ctx)
+
+
+def _preferred_runs(ctx: DecisionContext, workers: int | None) -> int | None:
+    """Return the number of runs from which a gate offers new runs to the gates of other pods.
+
+    That is the number of runs that a pod is known or assumed to serve at full speed. The result is None if a pod has no
+    more workers than that, because the gate then offers runs only when all of its workers are busy.
+    """
+    trusted = trusted_runs(ctx)
+    return trusted if trusted < (workers or 0) else None
+
+
+def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:
+    """Return the state for the case that the settings are applied. `commit` handles the other cases."""
+    added_replicas = settings.replicas - ctx.target.replicas
+    # The rate limits of `behavior` count past changes of the replicas, but none older than their longest period.
+    changes = tuple(change for change in ctx.state.changes if ctx.now - change.at < MAX_PERIOD_SECONDS)
+    if added_replicas:
+        changes = (*changes, Change(ctx.now, added_replicas))
+    # More workers or another cache change a pod's memory. `tuned_at` makes further growth wait for that effect.
+    has_more_workers = (settings.workers or 0) > (ctx.live.workers or 0)
+    has_new_cache_values = settings.cache != ctx.live.cache
+    return replace(
+        ctx.state,
+        settings=settings,
+        decided_at=ctx.now,
+        initial=initial_values(ctx),
+        tuned_at=ctx.now if has_more_workers or has_new_cache_values else ctx.state.tuned_at,
+        changes=changes,
+        starting_pods=tuple(pod.name for pod in starting_pods(ctx)),
+        # Each removed pod uses up a part of the runs that scale-ins are allowed to interrupt.
+        cut_budget_runs=cut_budget_after(ctx, removed_pods=-added_replicas),
+        pending_replica_request=_open_request(ctx, settings.replicas),
+    )
+
+
+def _open_request(ctx: DecisionContext, replicas: int) -> int | None:
+    """Return the user's request for fewer replicas while it is still open, else None.
+
+    The operator never removes pods that keep state in memory by itself. The user can ask for that by lowering
+    `spec.replicas`, but the load may still need the pods. The request is therefore remembered until the service has the
+    requested count, or until the load causes a scale-out.
+    """
+    requested = ctx.state.pending_replica_request
+    if requested is None or not ctx.policy.state_in_memory:
+        return None
+    is_reached = replicas <= requested
+    is_scale_out = replicas > ctx.target.replicas
+    return None if is_reached or is_scale_out else requested

@@ -1,0 +1,96 @@
+"""How does the operator learn from the passes in which it has only repeated a decision?
+
+A *pass* is one round of the operator's loop for one service. Normally, each pass runs the *estimators*, which update
+the *controller state*: what the operator knows about the service, such as its memory per run. During a *rest*, the
+passes of an unused service skip that work. Later decisions must still be the same as if they had not.
+
+The skipped passes all had the same metrics, apart from noise. The estimators therefore run only once, and count those
+metrics once for each pass (`DecisionContext.passes`).
+
+Example: a rest skips 8 passes. The estimate of a pod's memory then gets the idle memory with the weight of 8 samples.
+With the weight of one, idle pods would count for less in the estimate, and the next burst would get a different number
+of workers.
+"""
+
+from __future__ import annotations
+
+from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
+from agentscaler.core.constraints.replica_requests import with_existing_replicas
+from agentscaler.core.constraints.schedules import apply_schedules
+from agentscaler.core.estimators.concurrency import cohorts
+from agentscaler.core.learn import build_context
+from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.state import RECENT_SECONDS, ControllerState
+from agentscaler.core.model.target import Target
+from agentscaler.core.model.values import replace
+from agentscaler.core.rest.record import Rest
+
+
+def state_after(rest: Rest) -> ControllerState:
+    """Return the controller state that has learned from all passes of a rest so far."""
+    if not rest.skipped_passes:
+        return rest.state
+    now = rest.passed_at
+    state = _with_earlier_passes(rest)
+    policy = policy_at(rest.policy, rest.target, now)
+    learned = build_context(policy, rest.target, rest.latest, state, now, passes=len(rest.skipped_passes)).state
+    # A real decision would also note its time, and forget the replica changes that no rate limit counts any more.
+    changes = tuple(change for change in learned.changes if now - change.at < MAX_PERIOD_SECONDS)
+    return replace(learned, decided_at=now, changes=changes)
+
+
+def is_due(rest: Rest, now: float) -> bool:
+    """Return whether the estimators have to run in this pass, and cannot wait for the end of the rest.
+
+    Two estimators measure in periods of a fixed length. Each begins its next period when it runs after the last one has
+    ended. If it ran only at the end of the rest, all later periods would begin later than they would without a rest.
+    """
+    state = rest.state
+    last_learned_at = state.decided_at
+
+    # Leak detection finds the lowest memory of each period.
+    leak_period = state.climb.window
+    if leak_period is not None and _has_just_ended(leak_period.at, rest.policy.window_seconds, last_learned_at, now):
+        return True
+
+    # For pods without a gate, another estimator finds the load at which the objectives were met for a whole period.
+    load_period = state.served.period
+    return load_period is not None and _has_just_ended(load_period.since, RECENT_SECONDS, last_learned_at, now)
+
+
+def policy_at(policy: Policy, target: Target, now: float) -> Policy:
+    """Return the policy with the bounds on replicas that `decide` would use at this time."""
+    return apply_schedules(with_existing_replicas(policy, target.replicas), target.replicas, now)
+
+
+def _has_just_ended(period_start: float, period_seconds: float, last_learned_at: float, now: float) -> bool:
+    """Return whether a period was still in progress when the estimators last ran, and is over now."""
+    return last_learned_at - period_start < period_seconds <= now - period_start
+
+
+def _with_earlier_passes(rest: Rest) -> ControllerState:
+    """Return the state with an entry for each skipped pass, except for the latest one, which `build_context` adds.
+
+    Most estimators keep only sums, to which one update can add several passes. Two parts of the state depend on the
+    time of each single pass, so they are filled in here.
+    """
+    state = rest.state
+    earlier_passes = rest.skipped_passes[:-1]
+
+    # The first part is the *cohort* that is being gathered: the runs that started in one span of time. It gains no runs
+    # in a rest, but each pass moves its end, which decides where the next cohort begins.
+    cohort = state.cohort
+    span_seconds = cohorts.span_seconds(state.capacity, rest.latest)
+    for skipped in earlier_passes:
+        cohort = cohorts.extended(cohort, skipped.cohort, span_seconds)
+
+    # The second part is the list of recent scrapes, with which the forecast compares a new load. A burst that ends the
+    # rest must find those scrapes. The last entry, which has no load, is therefore copied to the time of each.
+    do_pods_report_runs = rest.decision.work is not None
+    if not do_pods_report_runs:
+        return replace(state, cohort=cohort)
+    last_scrape = state.work[-1]
+    # Several passes can read the same scrape. `dict.fromkeys` drops the repeated times, and keeps the order.
+    times = dict.fromkeys(skipped.scraped_at for skipped in earlier_passes if skipped.scraped_at > last_scrape.at)
+    skipped_scrapes = (replace(last_scrape, at=time) for time in times)
+    return replace(state, cohort=cohort, work=(*state.work, *skipped_scrapes))

@@ -1,0 +1,136 @@
+"""How many concurrent runs should one pod try, to find out whether all pods could serve more?
+
+The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed. If no pod
+ever held more, the operator could never learn that fewer pods would do. Gates that share their queue therefore send new
+runs to one pod, the *scout*, until it holds more than that. This is a *trial*. If the number is too high, only the
+scout's runs are slower.
+
+This module chooses the number. The gates choose the pod, and `estimators.concurrency` judges the result.
+
+Example: one pod is trusted with 8 runs, so the scout tries 1.5 * 8 + 2 = 14. If its runs are no slower, all pods are
+trusted with more runs, and the next trial starts from there.
+"""
+
+from __future__ import annotations
+
+from math import ceil
+
+from agentscaler.core.estimators.concurrency.capacity import (
+    EXPLORATION_STEP,
+    EXTRA_RUNS,
+    Source,
+    ceilings,
+    is_paused,
+    trusted_runs,
+)
+from agentscaler.core.estimators.concurrency.cohorts import applied_horizon
+from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.estimators.memory.fit import fit_with_outlier
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.state import Capacity
+
+LONG_HORIZON_SECONDS = 160
+"""The horizon, in seconds, from which runs count as long.
+
+The *horizon* is the time after a run's start at which a pod reports that run. The operator lengthens it for a service
+with long runs. From this value on, one trial takes many minutes.
+"""
+LONG_RUN_TRIAL_FACTOR = 2.5
+"""The multiple of the trusted runs that the scout may try if runs are long.
+
+With a larger factor, the service finds its capacity in fewer trials, and can remove needless pods sooner. The price is
+that the scout's runs are slower if a trial exceeds the concurrency ceiling.
+"""
+
+
+def has_scout(ctx: DecisionContext) -> bool:
+    """Return whether the gates of this service send runs to a scout."""
+    shares_queue = ctx.value(SignalName.PEER_LINKS) is not None
+    # No metric says that a gate supports a scout. The metric for probes was added in the same version, so it stands in.
+    supports_scout = ctx.value(SignalName.PROBE_RATE) is not None
+    if not shares_queue or not supports_scout:
+        return False
+    # Gates pass no runs to each other in a service that may keep state in memory. With a single pod, there is no
+    # other gate to pass runs to, so a rate of 0 says nothing.
+    passes_no_runs = ctx.value(SignalName.SHARED_RUN_RATE) == 0
+    return ctx.serving_pods <= 1 or not passes_no_runs
+
+
+def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
+    """Return the concurrent runs that the scout should try, or None if there should be no trial."""
+    if not _is_trial_useful(ctx):
+        return None
+
+    capacity = ctx.state.capacity
+    trusted = trusted_runs(ctx)
+    were_fuller_pods_slower = is_doubtful(capacity.proof, capacity.proven_concurrency)
+    runs = min(
+        _desired_trial_runs(ctx, trusted, were_fuller_pods_slower=were_fuller_pods_slower),
+        workers or 0,  # A pod admits no more runs than it has workers.
+        ctx.policy.workers.usual_max,  # Workers above this number are only for bursts.
+        *_firm_ceilings(capacity, were_fuller_pods_slower=were_fuller_pods_slower),
+    )
+    runs_beside_large_run = fit_with_outlier(ctx)
+    if runs_beside_large_run is not None:  # Like any other pod, the scout must have memory left for one very large run.
+        runs = min(runs, runs_beside_large_run)
+    # These bounds may have left no more than every pod is trusted with, and then there is nothing to try.
+    return runs if runs > trusted else None
+
+
+def usual_trial_runs(trusted: int) -> int:
+    """Return the concurrent runs that the scout normally tries: 3 for 2 trusted runs, 7 for 4, and 14 for 8.
+
+    The factor alone adds few runs to a low number, so one more is added for every four trusted runs, up to two.
+    """
+    return ceil(EXPLORATION_STEP * trusted) + min(EXTRA_RUNS, trusted // 4)
+
+
+def _is_trial_useful(ctx: DecisionContext) -> bool:
+    """Return whether a trial is allowed now, would be measured, and could save a pod."""
+    capacity = ctx.state.capacity
+    # The cohort counters are the metrics in which a pod reports its run times. Without them, a trial has no result.
+    if not capacity.has_cohort_counters:
+        return False
+    # Trials pause for a while after one has confirmed a ceiling, and after runs have failed.
+    if is_paused(capacity, ctx.now):
+        return False
+    # At the user's minimum of replicas, a trial would risk slow runs and could save no pod. A minimum of one is exempt:
+    # a single pod gets all runs anyway, so a trial risks nothing.
+    minimum_replicas = ctx.policy.replicas.min
+    is_at_minimum_of_several = minimum_replicas > 1 and ctx.current.replicas <= minimum_replicas
+    return not is_at_minimum_of_several
+
+
+def _desired_trial_runs(ctx: DecisionContext, trusted: int, *, were_fuller_pods_slower: bool) -> int:
+    """Return the runs to try before any bound applies. For 8 trusted runs, the three cases give 12, 20 and 14."""
+    capacity = ctx.state.capacity
+    do_run_times_show_ceiling = bool(capacity.ceiling)
+    if do_run_times_show_ceiling:
+        # The trial only checks whether the ceiling still exists. It will probably slow runs down, so it is small.
+        return ceil(EXPLORATION_STEP * trusted)
+
+    are_trusted_runs_measured = capacity.proven_concurrency >= trusted
+    if are_trusted_runs_measured and not were_fuller_pods_slower and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
+        # Nothing points to a ceiling, and each trial takes many minutes, so it is large.
+        return ceil(LONG_RUN_TRIAL_FACTOR * trusted)
+
+    return usual_trial_runs(trusted)
+
+
+def _firm_ceilings(capacity: Capacity, *, were_fuller_pods_slower: bool) -> list[int]:
+    """Return the concurrency ceilings that the scout must not exceed, in runs per pod.
+
+    Each kind of evidence can give its own ceiling. Those from refused runs and from CPU use are always firm. The others
+    may be wrong or outdated, and only a pod that exceeds such a ceiling can show that.
+    """
+    # A ceiling from the run times (the curve) disappears only when runs above it are no longer slower.
+    sources_to_test = {Source.CURVE}
+    # Readiness probes can be slow for other reasons than a full pod. They stop the scout only if runs were slower too.
+    if not were_fuller_pods_slower:
+        sources_to_test.add(Source.PROBES)
+    # A ceiling from the open provider calls is tested until the evidence leaves no doubt.
+    is_ceiling_from_calls_certain = capacity.knee.is_certain
+    if not is_ceiling_from_calls_certain:
+        sources_to_test.add(Source.CALLS)
+    return [ceiling.runs for ceiling in ceilings(capacity) if ceiling.source not in sources_to_test]
