@@ -21,10 +21,11 @@ from typing import Final
 from prometheus_client import CollectorRegistry
 
 from agentscaler_gate import cache_size
-from agentscaler_gate.transport.budget import MIB, Budget, Violations
-from agentscaler_gate.transport.connection import Limits
+from agentscaler_gate.transport.budget import MIB, Budget
 from agentscaler_gate.transport.http import PIECE_BYTES
+from agentscaler_gate.transport.limits import Limits
 from agentscaler_gate.transport.sockets import limit_reads, limit_tls_reads
+from agentscaler_gate.transport.violations import Violations
 from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 

@@ -27,9 +27,9 @@ from aiohttp import (
 from agentscaler_gate.peers import protocol
 from agentscaler_gate.peers.members import Failure, Members, Peer, State
 from agentscaler_gate.peers.protocol import Call, Forwarded, Reply
-from agentscaler_gate.transport.agent import pass_interim_responses, upstream_headers, upstream_url
 from agentscaler_gate.transport.http import session
 from agentscaler_gate.transport.request_body import RequestBody
+from agentscaler_gate.transport.upstream_request import pass_interim_responses, upstream_headers, upstream_url
 
 CALL_SECONDS: Final = 2.0
 """Timeout of a call, and of opening a connection."""

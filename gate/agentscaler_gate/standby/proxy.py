@@ -24,6 +24,7 @@ import secrets
 import time
 from collections.abc import Sequence
 from contextlib import nullcontext, suppress
+from dataclasses import dataclass
 from typing import Final
 
 from aiohttp import ClientConnectorError, ClientError, ClientResponse, ClientSession, ConnectionTimeoutError, web
@@ -37,19 +38,42 @@ from agentscaler_gate.protocols.upgrade import is_websocket
 from agentscaler_gate.standby.hold import Hold, HoldError
 from agentscaler_gate.standby_messages import CHECK_METHOD, CHECK_PATH, printable
 from agentscaler_gate.transport.address import Address
-from agentscaler_gate.transport.agent import pass_interim_responses, upstream_headers, upstream_url
 from agentscaler_gate.transport.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
 from agentscaler_gate.transport.queued import watched_in_queue
 from agentscaler_gate.transport.request_body import RequestBody
 from agentscaler_gate.transport.tunnel import tunnel
+from agentscaler_gate.transport.upstream_request import pass_interim_responses, upstream_headers, upstream_url
 from agentscaler_runtime import Runs, json_rpc
 
 _RETRY_AFTER_SECONDS: Final = 5
-_WORD: Final = re.compile(r"[a-z._:-]{0,20}\d?")
-"""A part of a path that is unlikely to be a token or an ID."""
+"""The `Retry-After` of a request that has found no pod."""
+_RETRY_AT_OTHER_POD_SECONDS: Final = 1
+"""The `Retry-After` if one pod has failed the request. Another pod may be able to serve it at once."""
+_RETRY_WHILE_ASLEEP_SECONDS: Final = 60
+"""The `Retry-After` of a quiet request during sleep. It is long, because the request has started no pod."""
+_PLAIN_SEGMENT: Final = re.compile(r"[a-z._:-]{0,20}\d?")
+"""A part of a path that is unlikely to be a token or an ID, such as `threads` or `v1`."""
 _PRODUCT: Final = re.compile(r"[A-Za-z][\w.-]{0,29}", re.ASCII)
+"""The name at the start of a `User-Agent`, without its version."""
 
 log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Classified:
+    """A client's request, and what the standby has found out about it."""
+
+    request: web.BaseRequest
+    body: RequestBody
+    messages: Sequence[json_rpc.Message]
+    """The JSON-RPC messages at the start of the body."""
+    is_socket: bool
+    """Whether it is a WebSocket handshake."""
+    is_run: bool
+    quiet: Quiet | None
+    """The kind of quiet request, or None if the request wakes the service."""
+    client: str
+    """The ID of a run's client. It is empty if the client is unknown, or the request is no run."""
 
 
 class StandbyProxy:
@@ -99,6 +123,30 @@ class StandbyProxy:
         return response
 
     async def _respond(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Answer the message of another gate, or serve the request of a client."""
+        # Gates find each other through DNS, which can also list a standby. Such a gate sends its messages here.
+        if request.method == protocol.METHOD and request.path in protocol.CALLS:
+            return self._as_peer()
+        # Another standby checks whether this address is a pod with an agent. The 404 tells it that it is not.
+        if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):
+            return web.Response(status=404)
+        until = time.monotonic() + self._max_hold_seconds
+        return await self._forward_or_hold(await self._classify(request), until)
+
+    async def _classify(self, request: web.BaseRequest) -> _Classified:
+        body = RequestBody(request)
+        is_socket = is_websocket(request.headers)
+        may_be_run = self._runs.include(request.method, request.path, socket=is_socket)
+        # The JSON-RPC messages in the body show whether the request only controls other work, as a cancellation does.
+        messages = await body.messages(mcp=names_sse_session(request.raw_path)) if may_be_run else ()
+        quiet = self._quiet.kind(request.method, request.path, request.headers, messages)
+        # The standby limits the runs that it sends to each pod. A WebSocket can stay open long after its run has ended,
+        # so it would use up that limit. It therefore does not count as a run here.
+        is_run = may_be_run and not is_socket and not json_rpc.only_control(messages)
+        client = client_id(request.headers, self._caller_header) if is_run else ""
+        return _Classified(request, body, messages, is_socket, is_run, quiet, client)
+
+    async def _forward_or_hold(self, classified: _Classified, until: float) -> web.StreamResponse:
         """Forward a request as soon as a pod can take it, or answer it if it must not wait.
 
         Example: a run arrives at 0 s, finds no pod, and waits. At 8 s the operator lists a ready pod, but that pod
@@ -106,54 +154,37 @@ class StandbyProxy:
         connects, and the client gets the pod's response.
 
         Raises:
-            HoldError: Too many requests are waiting, or no pod has accepted this one in time.
+            HoldError: Too many requests are waiting, or no pod has accepted this one by the monotonic time `until`.
         """
-        # Gates find each other through DNS, which can also list a standby. Such a gate sends its messages here.
-        if request.method == protocol.METHOD and request.path in protocol.CALLS:
-            return self._as_peer()
-        # Another standby checks whether this address is a pod with an agent. The 404 tells it that it is not.
-        if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):
-            return web.Response(status=404)
-        until, hold = time.monotonic() + self._max_hold_seconds, self._hold
-        body, socket = RequestBody(request), is_websocket(request.headers)
-        selected = self._runs.include(request.method, request.path, socket=socket)
-        # The JSON-RPC messages in the body show whether the request only controls other work, as a cancellation does.
-        messages = await body.messages(mcp=names_sse_session(request.raw_path)) if selected else ()
-        quiet = self._quiet.kind(request.method, request.path, request.headers, messages)
-        # The standby limits the runs that it sends to each pod. A WebSocket can stay open long after its run has ended,
-        # so it would use up that limit. It therefore does not count as a run here.
-        is_run = selected and not socket and not json_rpc.only_control(messages)
+        hold = self._hold
+        quiet = classified.quiet
         while True:
-            has_ended = hold.has_ended(until)
+            is_time_up = hold.is_time_up(until)
             # When its time is up, a run ignores the limit for each pod. Waiting in a pod's queue is better than a 503.
-            if (pod := hold.free_pod(is_run=is_run and not has_ended)) is not None:
-                with hold.sending(pod, is_run=is_run, client=self._client_id(request, is_run=is_run)):
-                    if (response := await self._forward(pod, request, body, socket=socket)) is not None:
+            pod = hold.pods.choose(needs_worker=classified.is_run and not is_time_up)
+            if pod is not None:
+                with hold.sending(pod, is_run=classified.is_run, client=classified.client):
+                    if (response := await self._forward(pod, classified)) is not None:
                         return response
-                hold.skip(pod)
-                if not has_ended:  # the pod has seen nothing of the request, so another pod can take it
+                hold.pods.skip(pod)
+                if not is_time_up:  # the pod has seen nothing of the request, so another pod can take it
                     continue
             # No pod can take the request now. A health check never waits, and another quiet request waits only if a
             # wake is in progress. If the service cannot wake, the answer is 503, so that monitors see the failure.
             if quiet is Quiet.CHECK or (quiet is not None and hold.is_asleep):
                 return refusal(503, hold.failure, _RETRY_AFTER_SECONDS) if hold.failure else _without_waking(quiet)
-            if has_ended:
+            if is_time_up:
                 raise hold.expired()
-            # Waiting also asks the operator for a pod. The wait ends when a pod is free or the time is up.
-            await self._wait(request, messages, is_run=is_run, until=until)
+            await self._wait(classified, until)
 
-    async def _wait(
-        self, request: web.BaseRequest, messages: Sequence[json_rpc.Message], *, is_run: bool, until: float
-    ) -> None:
-        """Hold a request until a pod can take it, its time is up, or its client disconnects."""
+    async def _wait(self, classified: _Classified, until: float) -> None:
+        """Ask the operator for a pod, and wait until one can take the request, time is up, or the client leaves."""
+        request = classified.request
         # If the whole body has arrived, aiohttp keeps reading the socket and notices a disconnect. Otherwise unread
         # data can hide the disconnect, so `watched_in_queue` has to look for it.
         async with nullcontext() if request.content.is_eof() else watched_in_queue(request):
-            client = self._client_id(request, is_run=is_run)
-            await self._hold.wait(describe(request, messages), is_run=is_run, until=until, client=client)
-
-    def _client_id(self, request: web.BaseRequest, *, is_run: bool) -> str:
-        return client_id(request.headers, self._caller_header) if is_run else ""
+            description = describe(request, classified.messages)
+            await self._hold.wait(description, is_run=classified.is_run, until=until, client=classified.client)
 
     def _as_peer(self) -> web.Response:
         """Answer a gate that takes this standby for a *peer*, which is a gate with which it can share its queue.
@@ -161,32 +192,32 @@ class StandbyProxy:
         The reply says that the standby accepts no runs and keeps no sessions. It also lists the agent's pods, so that
         new gates find each other sooner than through DNS.
         """
-        backends = self._hold.backends
-        pods = () if backends is None else (*backends.ready, *backends.starting)
+        listed = self._hold.pods.listed
+        pods = () if listed is None else (*listed.ready, *listed.starting)
         reply = protocol.Reply(self._id, leaving=True, runs=0, peers=tuple(map(str, pods)))
         return web.Response(body=reply.encode(), content_type="application/json")
 
-    async def _forward(
-        self, pod: Address, request: web.BaseRequest, body: RequestBody, *, socket: bool
-    ) -> web.StreamResponse | None:
+    async def _forward(self, pod: Address, classified: _Classified) -> web.StreamResponse | None:
         """Send a request to a pod, and pass on the response. Return None if no connection could be opened.
 
         After None, nothing has been sent, so the request can safely go to another pod.
         """
+        request = classified.request
         url = upstream_url(f"http://{pod}", request)
-        headers = upstream_headers(request, upgrade="websocket" if socket else "")
+        headers = upstream_headers(request, upgrade="websocket" if classified.is_socket else "")
         pass_interim_responses(request)
         try:
             sent = self._client.request(
-                request.method, url, headers=headers, data=body.payload(), allow_redirects=False
+                request.method, url, headers=headers, data=classified.body.payload(), allow_redirects=False
             )
             async with await sent as response:
                 # The pod is gone, and a pod of another service has its IP address. The body may have been sent, so the
                 # standby cannot repeat the request.
                 if is_misdirected(response):
-                    self._hold.skip(pod)
-                    return refusal(503, "The request was not started because its pod no longer exists.", 1)
-                if not socket or response.status != 101:
+                    self._hold.pods.skip(pod)
+                    message = "The request was not started because its pod no longer exists."
+                    return refusal(503, message, _RETRY_AT_OTHER_POD_SECONDS)
+                if not classified.is_socket or response.status != 101:
                     return await _relay(request, response)
                 with suppress(asyncio.CancelledError):  # a disconnect is a normal end of a WebSocket
                     await tunnel(request, response)
@@ -195,9 +226,8 @@ class StandbyProxy:
             return None
         except (ClientError, OSError) as error:
             log.warning("The gate at %s did not respond to a %s request: %s", pod, request.method, reason(error))
-            return refusal(
-                502, "The pod that the request was forwarded to closed the connection without a response.", 1
-            )
+            message = "The pod that the request was forwarded to closed the connection without a response."
+            return refusal(502, message, _RETRY_AT_OTHER_POD_SECONDS)
 
 
 async def _relay(request: web.BaseRequest, upstream: ClientResponse) -> web.StreamResponse:
@@ -219,7 +249,7 @@ def _without_waking(quiet: Quiet) -> web.Response:
         return web.Response(content_type="text/plain")
     if quiet is Quiet.MCP_STREAM:  # This is how an MCP server says that it offers no stream.
         return web.Response(status=405, headers={"Allow": "POST, DELETE"})
-    return refusal(503, "The service is asleep, and this request does not wake it.", 60)
+    return refusal(503, "The service is asleep, and this request does not wake it.", _RETRY_WHILE_ASLEEP_SECONDS)
 
 
 def describe(request: web.BaseRequest, messages: Sequence[json_rpc.Message]) -> str:
@@ -228,7 +258,7 @@ def describe(request: web.BaseRequest, messages: Sequence[json_rpc.Message]) -> 
     The text omits the query, and each part of the path that may be a token or an ID. An example is `POST
     /threads/*/runs from python-httpx`.
     """
-    path = "/".join(each if _WORD.fullmatch(each) else "*" for each in request.path.split("/"))
+    path = "/".join(segment if _PLAIN_SEGMENT.fullmatch(segment) else "*" for segment in request.path.split("/"))
     text = f"{request.method} {path}"
     if messages and (method := messages[0].method):
         text += f" ({method})"

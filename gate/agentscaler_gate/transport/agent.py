@@ -19,28 +19,28 @@ import logging
 import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Final, Self
 
-from aiohttp import ClientConnectorError, ClientResponse, ConnectionTimeoutError, HttpVersion11, web
-from aiohttp.http import RawResponseMessage
-from multidict import CIMultiDict
+from aiohttp import ClientConnectorError, ClientResponse, ConnectionTimeoutError, web
 from yarl import URL
 
-from agentscaler_gate.transport.http import end_to_end, head, reason, session
+from agentscaler_gate.transport.http import reason, session
 from agentscaler_gate.transport.request_body import RequestBody
 from agentscaler_gate.transport.single_write import SingleWrite
 from agentscaler_gate.transport.trusted_proxies import TrustedProxies
-from agentscaler_gate.transport.upstream_protocol import on_interim
+from agentscaler_gate.transport.upstream_request import pass_interim_responses, upstream_headers, upstream_url
 
 _LOOPBACK: Final = ("127.0.0.1", "::1", "localhost")
 CONNECT_WAIT_SECONDS: Final = 60.0
 """How long runs wait for an agent that is not listening, for example during a container restart."""
-_LOOK_EVERY_SECONDS: Final = 0.25
+_RETRY_SECONDS: Final = 0.25
 """The time between two attempts to connect to an agent that is not listening."""
 _CONNECT_SECONDS: Final = 5.0
-_CONFIRM_SECONDS, _CONFIRMED_SECONDS = 0.5, 0.1
-"""The timeout of the test connection in `Agent.confirm`, and the shortest time between two such tests."""
+"""The timeout of one attempt to connect."""
+_CONFIRM_TIMEOUT_SECONDS: Final = 0.5
+"""The timeout of the test connection in `Agent.confirm`. It is short, because the caller waits for the result."""
+_CONFIRM_EVERY_SECONDS: Final = 0.1
+"""The shortest time between two such tests, so that frequent calls do not flood the agent with connections."""
 
 log = logging.getLogger(__name__)
 
@@ -60,16 +60,23 @@ class Agent:
     """
 
     def __init__(self, url: URL, pod_ips: Sequence[str] = (), trusted_proxies: str = "") -> None:
-        self._url, self._origin = url, str(url.origin())
+        self._url = url
+        """The address that was chosen last."""
+        self._origin = str(url.origin())
         self._is_local = url.host in _LOOPBACK
-        self._preferred = tuple(map(url.with_host, pod_ips)) if self._is_local else ()
+        self._pod_urls = tuple(map(url.with_host, pod_ips)) if self._is_local else ()
         # A server that listens on `::` may accept no IPv4, as is the case with uvicorn.
-        self._candidates = (*self._preferred, url, *([url.with_host("::1")] if url.host == "127.0.0.1" else []))
-        self._proxies = TrustedProxies(trusted_proxies) if trusted_proxies else None
+        ipv6_fallback = [url.with_host("::1")] if url.host == "127.0.0.1" else []
+        self._candidate_urls = (*self._pod_urls, url, *ipv6_fallback)
+        """The addresses at which the agent may listen, in order of preference."""
+        self._trusted_proxies = TrustedProxies(trusted_proxies) if trusted_proxies else None
         self._listens = False
         self._connect_wait_seconds = CONNECT_WAIT_SECONDS
-        self._away_since = self._confirmed_at = time.monotonic()
-        self._lookout: asyncio.Task[None] | None = None
+        self._away_since = time.monotonic()
+        """When the agent was found to have stopped listening. At first, it is the start of the gate."""
+        self._confirmed_at = self._away_since
+        self._search: asyncio.Task[None] | None = None
+        """The background task that tries to connect while the agent is not listening."""
 
     @property
     def listens(self) -> bool:
@@ -83,12 +90,12 @@ class Agent:
 
     async def confirm(self) -> None:
         """Update `listens` with a test connection. An idle gate would not otherwise notice that the agent exited."""
-        if self._listens and time.monotonic() >= self._confirmed_at + _CONFIRMED_SECONDS:
+        if self._listens and time.monotonic() >= self._confirmed_at + _CONFIRM_EVERY_SECONDS:
             # A timeout means that the agent's queue of unaccepted connections is full. It is busy, but still running.
             with suppress(TimeoutError):
-                async with asyncio.timeout(_CONFIRM_SECONDS):
+                async with asyncio.timeout(_CONFIRM_TIMEOUT_SECONDS):
                     if await _first_listening([self._url]) is None:
-                        self._gone("the connection was refused")
+                        self._record_not_listening("the connection was refused")
             self._confirmed_at = time.monotonic()
 
     def give_up(self) -> None:
@@ -99,13 +106,15 @@ class Agent:
         # No connection is reused. A server can close one after its response, as uvicorn does if a background task
         # raises, and that would fail the request of another client.
         self._session = session(kept_seconds=None, connect_seconds=_CONNECT_SECONDS, local=self._is_local)
-        self._single_writes = {str(x.origin()): SingleWrite(self._session, x.origin()) for x in self._candidates}
-        self._look_out()
+        self._single_writes = {
+            str(url.origin()): SingleWrite(self._session, url.origin()) for url in self._candidate_urls
+        }
+        self._start_search()
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        if self._lookout is not None:
-            self._lookout.cancel()
+        if self._search is not None:
+            self._search.cancel()
         await self._session.close()
 
     async def send(
@@ -126,13 +135,14 @@ class Agent:
             aiohttp.ClientError: The agent closed the connection.
         """
         pass_interim_responses(request)
-        if not self._listens:  # its address is not known yet
-            await self._find()
+        if not self._listens:  # it may have just started, so try now instead of waiting for the background task
+            await self._choose_address()
         while True:
-            await self._wait_for_it()
+            await self._wait_until_listening()
             headers = upstream_headers(request, upgrade=upgrade, peer_headers=peer_headers)
-            if self._proxies is not None and self._url.host not in _LOOPBACK:
-                self._proxies.apply(headers)
+            # The list of trusted proxies does not apply over loopback (see "Client addresses" in the gate's reference).
+            if self._trusted_proxies is not None and self._url.host not in _LOOPBACK:
+                self._trusted_proxies.apply(headers)
             url = upstream_url(self._origin, request)
             try:
                 # If the gate already has the whole body, `SingleWrite` sends the request with less CPU time.
@@ -143,15 +153,16 @@ class Agent:
                 )
             except (ClientConnectorError, ConnectionTimeoutError) as error:
                 # Nothing was sent, so a retry cannot run the request twice.
-                self._gone(reason(error))
+                self._record_not_listening(reason(error))
 
-    async def _wait_for_it(self) -> None:
+    async def _wait_until_listening(self) -> None:
+        """Wait until the background task has found the agent. Raise `AgentAwayError` if that takes too long."""
         while not self.listens:
             if not self.worth_waiting:
                 raise AgentAwayError
-            await asyncio.sleep(_LOOK_EVERY_SECONDS)
+            await asyncio.sleep(_RETRY_SECONDS)
 
-    def _gone(self, why: str) -> None:
+    def _record_not_listening(self, why: str) -> None:
         """Record that the agent has stopped accepting connections, and start waiting for its return."""
         if self.listens:
             log.warning(
@@ -161,36 +172,38 @@ class Agent:
             )
             self._listens = False
             self._away_since = time.monotonic()
-        self._look_out()
+        self._start_search()
 
-    def _look_out(self) -> None:
+    def _start_search(self) -> None:
         """Start the background task that tries to connect to the agent, unless that task is running."""
-        if self._lookout is None or self._lookout.done():
-            self._lookout = asyncio.create_task(self._wait_until_it_listens())
+        if self._search is None or self._search.done():
+            self._search = asyncio.create_task(self._search_until_found())
 
-    async def _wait_until_it_listens(self) -> None:
-        logged = False
-        while not await self._find():
-            if not logged and not self.worth_waiting:
+    async def _search_until_found(self) -> None:
+        has_warned = False
+        while not await self._choose_address():
+            if not has_warned and not self.worth_waiting:
                 log.warning(
                     "The agent at %s is still not accepting connections, so runs are rejected. "
                     "Check that the agent is running and listens on this port.",
                     self._url,
                 )
-                logged = True
-            await asyncio.sleep(_LOOK_EVERY_SECONDS)
+                has_warned = True
+            await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _find(self) -> bool:
+    async def _choose_address(self) -> bool:
         """Choose the agent's address, and return whether it listens."""
-        if (url := await _first_listening(self._candidates)) is None:
+        if (url := await _first_listening(self._candidate_urls)) is None:
             return False
         # Only loopback has accepted. But the agent may have started just after the attempt on the pod's IP address, so
         # try that address once more.
-        if url not in self._preferred:
-            url = await _first_listening(self._preferred) or url
+        if url not in self._pod_urls:
+            url = await _first_listening(self._pod_urls) or url
         if not self._listens:
             log.info("The agent accepts connections at %s.", url)
-        self._url, self._origin, self._listens = url, str(url.origin()), True
+        self._url = url
+        self._origin = str(url.origin())
+        self._listens = True
         return True
 
 
@@ -208,55 +221,3 @@ async def _first_listening(urls: Sequence[URL]) -> URL | None:
         writer.close()
         return url
     return None
-
-
-def upstream_headers(
-    request: web.BaseRequest, *, upgrade: str = "", peer_headers: Collection[str] = ()
-) -> CIMultiDict[str]:
-    """Return the headers with which a request is forwarded.
-
-    If the gate of another pod has forwarded the request, `peer_headers` names the headers that it has added. They are
-    removed, and `X-Forwarded-For` gets no second entry. The agent thus sees the same headers on both paths.
-    """
-    headers = end_to_end(request.headers)
-    headers.popall("Expect", None)
-    if upgrade:
-        headers["Connection"], headers["Upgrade"] = "Upgrade", upgrade
-    if peer_headers:
-        for name in peer_headers:
-            headers.popall(name, None)
-    else:
-        # There is no Via header, because some servers disable compression when they see one.
-        came_by = headers.popall("X-Forwarded-For", [])
-        headers["X-Forwarded-For"] = ", ".join([*came_by, request.remote or "unknown"])
-        headers.setdefault("X-Forwarded-Proto", "http")
-    return headers
-
-
-def upstream_url(origin: str, request: web.BaseRequest) -> URL:
-    """Return the URL of a request at another server."""
-    # Concatenate, so that the server gets the path unchanged and a leading `//` is not parsed as a host.
-    return URL(f"{origin}{_target(request.raw_path)}", encoded=True)
-
-
-def pass_interim_responses(request: web.BaseRequest) -> None:
-    """Send this client the interim responses to the next request that the current task makes."""
-    on_interim.set(partial(_pass_interim, request))
-
-
-def _pass_interim(request: web.BaseRequest, response: RawResponseMessage) -> None:
-    """Forward an interim response (RFC 9110, section 15.2), unless the client is not reading."""
-    transport = request.transport
-    if request.version >= HttpVersion11 and transport is not None and not request.protocol.writing_paused:
-        transport.write(head(f"HTTP/1.1 {response.code} {response.reason}", end_to_end(response.headers)))
-
-
-def _target(raw_target: str) -> str:
-    """Return the path and query of a request target, which can also be an absolute URL (from a proxy) or `*`."""
-    return (
-        raw_target
-        if raw_target.startswith("/")
-        else "/"
-        if raw_target == "*"
-        else URL(raw_target, encoded=True).raw_path_qs
-    )

@@ -18,14 +18,13 @@ oldest of them until 56 MiB are in use. New requests, which would be rejected ab
 
 from __future__ import annotations
 
-import logging
-import math
 import time
 from collections.abc import Callable
-from enum import StrEnum
 from typing import Final, Protocol
 
-from prometheus_client import CollectorRegistry, Counter, Gauge
+from prometheus_client import CollectorRegistry, Gauge
+
+from agentscaler_gate.transport.violations import Violations
 
 MIB: Final = 2**20
 ADMISSION_SHARE: Final = 0.8
@@ -33,35 +32,16 @@ ADMISSION_SHARE: Final = 0.8
 
 _RECLAIM_TO_SHARE: Final = 0.7
 """The periodic check closes idle and stalled connections until only this share of the budget is in use."""
+_RECLAIM_ABOVE_SHARE: Final = (ADMISSION_SHARE + _RECLAIM_TO_SHARE) / 2
+"""That check acts above this share, so that it frees memory before new requests have to be rejected."""
 _RECLAIM_AFTER_SECONDS: Final = 2.0
 """How long a connection must have waited for its client before it is closed to make room for new requests."""
 _SHED_TO_SHARE: Final = 0.95
 """If the whole budget is exceeded, connections are closed at once until only this share is in use."""
 _GROWTH_STEP_BYTES: Final = 4 * MIB
 """The sum of new charges after which the budget calls `on_growth`."""
-_LOG_EVERY_SECONDS: Final = 60.0
-
-log = logging.getLogger(__name__)
-
-
-class Limit(StrEnum):
-    """A limit that the gate enforces on clients. The values are metric labels."""
-
-    HEADER_SIZE = "header_size"
-    HEADER_TIMEOUT = "header_timeout"
-    UPLOAD_TIMEOUT = "upload_timeout"
-    READER_TIMEOUT = "reader_timeout"
-    MEMORY = "memory"
-
-
-_WARNINGS: Final = {
-    Limit.HEADER_SIZE: "Rejected a request with status 431 because its headers are too large.",
-    Limit.HEADER_TIMEOUT: "Closed a connection because its client did not finish sending the request headers.",
-    Limit.UPLOAD_TIMEOUT: "Closed a connection because its client stopped sending the request body.",
-    Limit.READER_TIMEOUT: "Closed a connection because its client stopped reading the response.",
-    Limit.MEMORY: "The gate is low on memory, so it rejects requests and closes stalled connections. "
-    "If the load is legitimate, raise the memory limit in spec.gate.resources.",
-}
+_SHED_AGAIN_BYTES: Final = MIB // 4
+"""If closing connections has left the budget exceeded, the memory in use must grow by this much before another try."""
 
 
 class Holder(Protocol):
@@ -77,32 +57,14 @@ class Holder(Protocol):
         """Close the connection and release its charge."""
 
 
-class Violations:
-    """Counts and logs the requests and connections that exceeded a limit."""
-
-    def __init__(self, registry: CollectorRegistry) -> None:
-        self._logged_at = dict.fromkeys(Limit, -math.inf)
-        self._counter = Counter(
-            "agent_gate_limited", "Requests and connections that exceeded a limit.", ["limit"], registry=registry
-        )
-        for each in Limit:
-            self._counter.labels(each.value)
-
-    def record(self, limit: Limit) -> None:
-        """Record one violation."""
-        self._counter.labels(limit.value).inc()
-        if (now := time.monotonic()) >= self._logged_at[limit] + _LOG_EVERY_SECONDS:
-            self._logged_at[limit] = now
-            log.warning("%s", _WARNINGS[limit])
-
-
 class Budget:
     """The memory that a set of connections may use.
 
     Args:
         capacity_bytes: The size of the budget.
         violations: Records the violations of all limits.
-        on_growth: Called with the memory in use whenever a few more MiB have been charged.
+        on_growth: Called with the memory in use whenever a few more MiB have been charged. The gate then checks
+            whether to return freed memory to the kernel.
 
     Attributes:
         capacity_bytes: The size of the budget.
@@ -114,12 +76,14 @@ class Budget:
     ) -> None:
         self._on_growth = on_growth
         self._grown_bytes = 0
+        """The sum of new charges since the last call of `on_growth`."""
         self.capacity_bytes = capacity_bytes
         self.violations = violations
         self._charges: dict[Holder, int] = {}
         self._charged_bytes = 0
         self._buffers: list[Callable[[], int]] = []
         self._buffer_bytes = 0
+        """The total size of `_buffers` at the last call of `has_room`."""
         self._shed_at_bytes = capacity_bytes
         """The memory in use above which `charge` closes connections. It is the capacity, unless `_evict` raises it."""
 
@@ -145,7 +109,7 @@ class Budget:
 
     def has_room(self, more_bytes: int, share: float) -> bool:
         """Return whether more memory can be used without exceeding a share of the budget."""
-        self._buffer_bytes = sum(each() for each in self._buffers)
+        self._buffer_bytes = sum(current_bytes() for current_bytes in self._buffers)
         return self.used_bytes + more_bytes <= share * self.capacity_bytes
 
     def charge(self, holder: Holder, size_bytes: int) -> None:
@@ -169,10 +133,9 @@ class Budget:
     def check(self) -> None:
         """Enforce all timeouts, and close idle and stalled connections if new requests need their memory."""
         self._shed_at_bytes = self.capacity_bytes
-        for each in list(self._charges):
-            each.check()
-        # Begin halfway between the two shares, so that memory is freed before new requests have to be rejected.
-        if not self.has_room(0, (ADMISSION_SHARE + _RECLAIM_TO_SHARE) / 2):
+        for holder in list(self._charges):  # a copy, because a connection that times out removes itself
+            holder.check()
+        if not self.has_room(0, _RECLAIM_ABOVE_SHARE):
             self._evict(_RECLAIM_TO_SHARE, waited_seconds=_RECLAIM_AFTER_SECONDS)
 
     def _evict(self, share: float, *, waited_seconds: float) -> None:
@@ -180,12 +143,12 @@ class Budget:
 
         Spare the healthy connections, and those that have waited for less than `waited_seconds`.
         """
-        waiting = [(since, each) for each in self._charges if (since := each.waiting_since()) is not None]
-        until = time.monotonic() - waited_seconds
-        for since, each in sorted(waiting, key=lambda pair: pair[0]):
-            if self.used_bytes <= share * self.capacity_bytes or since > until:
+        waiting = [(since, holder) for holder in self._charges if (since := holder.waiting_since()) is not None]
+        spared_after = time.monotonic() - waited_seconds
+        for since, holder in sorted(waiting, key=lambda pair: pair[0]):
+            if self.used_bytes <= share * self.capacity_bytes or since > spared_after:
                 break
-            each.evict()
+            holder.evict()
         # If only healthy connections remain, the budget can still be exceeded. Every further charge would then repeat
-        # this search without a result, so wait until another 256 KiB are in use.
-        self._shed_at_bytes = max(self.capacity_bytes, self.used_bytes + MIB // 4)
+        # this search without a result, so wait until the memory in use has grown noticeably.
+        self._shed_at_bytes = max(self.capacity_bytes, self.used_bytes + _SHED_AGAIN_BYTES)

@@ -15,10 +15,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Iterable
 from contextlib import suppress
-from dataclasses import dataclass
-from http import HTTPStatus
 from typing import Final
 
 from aiohttp import StreamReader, web
@@ -26,61 +23,44 @@ from aiohttp.http import RawRequestMessage
 from aiohttp.http_exceptions import LineTooLong
 from aiohttp.streams import EMPTY_PAYLOAD
 
-from agentscaler_gate.transport.budget import ADMISSION_SHARE, Budget, Limit
-from agentscaler_gate.transport.http import BUFFER_BYTES, LONGEST_HEADER, MOST_HEADERS, error_body, head, refusal
+from agentscaler_gate.transport.budget import Budget
+from agentscaler_gate.transport.http import BUFFER_BYTES, LONGEST_HEADER, MOST_HEADERS
+from agentscaler_gate.transport.limits import Limits
+from agentscaler_gate.transport.memory_estimates import (
+    BLOCKED_DOWNLOAD_BYTES,
+    BLOCKED_UPLOAD_BYTES,
+    CONNECTION_BYTES,
+    head_length,
+    head_memory_bytes,
+    upload_memory_bytes,
+)
 from agentscaler_gate.transport.sockets import fix_receive_buffer, unread_bytes
+from agentscaler_gate.transport.violations import Limit, rejection, serialized_rejection
 
 KEEPALIVE_SECONDS: Final = 620.0
-"""Longer than the idle timeout of load balancers (ten minutes at most), so that the gate never closes a connection just
-as a request arrives."""
+"""How long an idle connection stays open.
+
+Load balancers close theirs after ten minutes at most, so the gate never closes one just as they send a request.
+"""
 _HALF_CLOSE_SECONDS: Final = 5.0
-"""How long a request with a safe method is served after its client has closed the sending side, as some probes do."""
+"""How long a GET or HEAD request is served after its client has closed the sending side, as some probes do."""
 _LINGER_SECONDS: Final = 2.0
 """How long input is discarded after an error response. Closing at once would reset the connection and could lose it."""
 _BULK_BYTES: Final = 262_144
 """After this much input, the kernel's receive buffer gets a fixed size. Otherwise it could grow to several MiB."""
 _SMALL_REQUEST_BYTES: Final = 4_096
+"""A request below this size, with few headers, uses so little memory that its charge can wait until `begin`."""
 _FEW_HEADERS: Final = 24
-"""A request below both of these bounds uses so little memory that `_parsed` need not charge it before `begin`."""
-
-# Estimates of memory, measured with CPython 3.11. The last two are for an upload or a download whose receiver has
-# stopped accepting data, and include the kernel's buffers.
-_CONNECTION_BYTES: Final = 10_240
-_BYTES_PER_HEAD_BYTE: Final = 3
-_BYTES_PER_HEADER: Final = 640
-_UPLOAD_BYTES: Final = 196_608
-_DOWNLOAD_BYTES: Final = 262_144
-
-_ERRORS: Final = {
-    Limit.HEADER_SIZE: (431, "The request headers are too large."),
-    Limit.HEADER_TIMEOUT: (408, "The request headers did not arrive in time."),
-    Limit.UPLOAD_TIMEOUT: (408, "The rest of the request body did not arrive in time."),
-    Limit.MEMORY: (503, "The gate is low on memory. Retry later."),
-}
-
-
-@dataclass(frozen=True, slots=True)
-class Limits:
-    """The limits of one listener."""
-
-    head_bytes: int = 131_072
-    """Maximum size of the request line and all headers. It also applies to trailers."""
-    head_seconds: float = 60.0
-    """How long a client may take from the first byte of a head to the last."""
-    upload_seconds: float = 60.0
-    """How long the gate waits for the next byte of a request body, unless the response has started."""
-    reader_seconds: float = 120.0
-    """How long a client may accept no data while the gate has some to send."""
-    request_bytes: int = 16_384
-    """Estimated memory of a request in progress, including the connection on which it is forwarded."""
-    admission_share: float = ADMISSION_SHARE
-    """New requests are rejected if they would take the memory in use above this share of the budget."""
-    memory_wait_seconds: float = 0.0
-    """How long a request may wait for the listener's other requests to free memory. With 0, it does not wait."""
+"""The number of headers from which a request is not small, because each parsed header takes memory of its own."""
 
 
 class Connection(web.RequestHandler):
-    """Serves the requests of one connection."""
+    """Serves the requests of one connection.
+
+    The listener calls `begin` and `end` for each request. The budget calls `check`, `waiting_since` and `evict`.
+    asyncio and aiohttp call the methods from `connection_made` to `pause_reading`. Private attributes that `__init__`
+    does not set are aiohttp's. The most used one is `_messages`, the parsed requests whose handlers have not started.
+    """
 
     def __init__(self, server: web.Server, limits: Limits, budget: Budget) -> None:
         super().__init__(
@@ -95,27 +75,37 @@ class Connection(web.RequestHandler):
             max_headers=MOST_HEADERS,
             read_bufsize=BUFFER_BYTES,
         )
-        self._max_msg_queue_size, self._msg_queue_resume_size = 2, 1  # otherwise 32 pipelined requests are buffered
+        # A client can send requests without waiting for responses. aiohttp would buffer 32 such *pipelined* requests.
+        self._max_msg_queue_size = 2
+        self._msg_queue_resume_size = 1
         self._limits = limits
         self._budget = budget
         self._wire: asyncio.Transport | None = None
         """The transport. aiohttp drops its own reference at a close, while unsent data can keep the socket open."""
         self._request: web.BaseRequest | None = None
-        self._kept_bytes = 0
+        """The request between `begin` and `end`."""
+        self._head_memory_bytes = 0
         """The memory of the current or last request's head. aiohttp keeps it until the next request."""
         self._body: StreamReader = EMPTY_PAYLOAD
         """The body of the most recently parsed request."""
-        self._head_size = 0
+        self._received_bytes = 0
+        self._input_at = time.monotonic()
+        """When input last arrived, or the gate last had no reason to wait for any."""
+        self._partial_head_length = 0
         """The bytes received of a head that is still incomplete, or 0 if there is none. Trailers count like a head."""
-        self._head_lines = self._received_bytes = 0
+        self._partial_head_lines = 0
+        self._partial_head_at = self._input_at
+        """When the timeout of that incomplete head began."""
+        self._unsent_bytes = 0
+        """The output that `check` last found waiting for a client that was not reading."""
+        self._blocked_at = self._input_at
+        """When the response to such a client last advanced."""
         self._half_closable = False
         """Whether the latest request is a plain GET or HEAD, whose client may close its sending side and still read."""
-        self._rejected = False
-        self._input_at = self._head_at = self._blocked_at = time.monotonic()
-        """When input last arrived, when the incomplete head began, and when the blocked response last advanced."""
+        self._is_given_up = False
+        """Whether the gate has sent a final error or aborted the connection. It ignores further input."""
         self._close_at: float | None = None
         """The time after which `check` aborts a connection that is half closed or has got an error response."""
-        self._unsent_bytes = 0
 
     @property
     def busy(self) -> bool:
@@ -124,12 +114,12 @@ class Connection(web.RequestHandler):
 
     def begin(self, request: web.BaseRequest) -> web.Response | None:
         """Admit a request, or return the response that rejects it. Call `end` after an admitted request."""
-        if self._keep_head(request) > self._limits.head_bytes:
+        if self._measure_head(request) > self._limits.head_bytes:
             return self._rejection(Limit.HEADER_SIZE)
         # A rejected readiness probe would move this pod's load to the other pods, and overload them too.
         is_probe = request.headers.get("User-Agent", "").startswith("kube-probe/")
         share = 1.0 if is_probe else self._limits.admission_share
-        if not self._budget.has_room(self._limits.request_bytes + _upload_bytes(request), share):
+        if not self._budget.has_room(self._limits.request_bytes + upload_memory_bytes(request), share):
             return self._rejection(Limit.MEMORY)
         self._request = request
         self._charge()
@@ -137,13 +127,15 @@ class Connection(web.RequestHandler):
 
     def defer(self, request: web.BaseRequest) -> None:
         """Charge the head of a request that has to wait for memory before `begin` can admit it."""
-        self._keep_head(request)
+        self._measure_head(request)
         self._charge()
 
     def end(self) -> None:
         """Record that the request's handler has returned."""
         self._request = None
-        self._input_at = self._head_at = time.monotonic()
+        # The idle time begins now. So does the timeout of a pipelined head, which was not enforced during the request.
+        self._input_at = time.monotonic()
+        self._partial_head_at = self._input_at
         self._charge()
 
     def waiting_since(self) -> float | None:
@@ -151,17 +143,17 @@ class Connection(web.RequestHandler):
 
         The budget evicts the connection with the earliest time first.
         """
-        if self._rejected:
+        if self._is_given_up:
             return 0.0  # it is about to close anyway
         if self.writing_paused:
             return self._blocked_at  # the client is not reading the response
-        if self._head_size:
-            return self._head_at  # the client has not finished a head
+        if self._partial_head_length:
+            return self._partial_head_at  # the client has not finished a head
         if self._request is None:
-            # The connection is idle between two requests, unless aiohttp is still handling one.
+            # The connection is idle, unless a request waits for `begin`, or aiohttp sends its response after `end`.
             return None if self._request_in_progress else self._input_at
         if self._awaits_upload:
-            return self._input_at
+            return self._input_at  # the client has not finished a body
         # If reading is paused, the upload fills buffers because the run is queued or the agent reads slowly. That is
         # not the client's fault, so the current time makes this connection the last to be evicted.
         return time.monotonic() if self._reading_paused else None
@@ -170,10 +162,12 @@ class Connection(web.RequestHandler):
         """Enforce the timeouts, and update the memory estimate."""
         if self._wire is None:
             return
-        now, limits = time.monotonic(), self._limits
+        now = time.monotonic()
+        limits = self._limits
         # A client that has accepted some data since the last check is slow but not stalled, so its timeout restarts.
         if self.writing_paused and (unsent := self._wire.get_write_buffer_size()) != self._unsent_bytes:
-            self._unsent_bytes, self._blocked_at = unsent, now
+            self._unsent_bytes = unsent
+            self._blocked_at = now
         # The upload timeout counts only the time during which the gate waits for the body.
         if self._request is not None and not self._awaits_upload:
             self._input_at = now
@@ -181,20 +175,22 @@ class Connection(web.RequestHandler):
             self._abort()
         elif self.writing_paused and now - self._blocked_at > limits.reader_seconds:
             self._budget.violations.record(Limit.READER_TIMEOUT)
-            self._abort()
-        elif self._request is None and self._head_size and now - self._head_at > limits.head_seconds:
-            self._reject(Limit.HEADER_TIMEOUT)
+            self._abort()  # the client would not read an error response either
+        elif self._request is None and self._partial_head_length and now - self._partial_head_at > limits.head_seconds:
+            self._close_with_error(Limit.HEADER_TIMEOUT)
         elif self._awaits_upload and now - self._input_at > limits.upload_seconds:
-            self._reject(Limit.UPLOAD_TIMEOUT)
+            self._close_with_error(Limit.UPLOAD_TIMEOUT)
         elif self._request is not None:
-            self._charge()
+            self._charge()  # an upload may have advanced since the last charge
 
     def evict(self) -> None:
         """Close the connection to free its memory."""
         # Respond with 503 if a request has begun to arrive, or if the connection is new and its first request may be on
         # its way. An idle keep-alive connection needs no response, because clients expect that it can close.
-        if self._request is not None or self._head_size or self._messages or not self._request_count:
-            self._reject(Limit.MEMORY)
+        has_request = self._request is not None or self._partial_head_length or self._messages
+        is_new = not self._request_count
+        if has_request or is_new:
+            self._close_with_error(Limit.MEMORY)
         self._abort()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -213,28 +209,31 @@ class Connection(web.RequestHandler):
 
     def data_received(self, data: bytes) -> None:
         """Parse input, and limit the input that is not part of a body."""
-        if self._rejected:
+        if self._is_given_up:
             return
         self._input_at = time.monotonic()
-        if self._received_bytes < _BULK_BYTES <= self._received_bytes + len(data) and self._wire is not None:
+        becomes_bulk = self._received_bytes < _BULK_BYTES <= self._received_bytes + len(data)
+        if becomes_bulk and self._wire is not None:
             fix_receive_buffer(self._wire)
         self._received_bytes += len(data)
         # The data of a WebSocket has no heads to limit.
         if self._upgraded or self._payload_parser is not None:
             super().data_received(data)
             return
-        parsed, body_bytes, between_requests = self._request_count, self._body.total_bytes, self._body.is_eof()
+        # aiohttp does not say what the data was, so compare the parser's state before and after. The data has either
+        # completed a head, or advanced a body, or else belongs to a head that is still incomplete.
+        heads_before = self._request_count
+        body_bytes_before = self._body.total_bytes
+        was_body_complete = self._body.is_eof()
         super().data_received(data)
         if self._wire is None:  # evicted while parsing
             return
-        # aiohttp does not say what the data was, so compare the parser's state before and after. The data has either
-        # completed a head, or advanced a body, or else belongs to a head that is still incomplete.
-        if self._request_count != parsed:
-            self._parsed(self._head_size + len(data))
-        elif self._body.total_bytes != body_bytes or self._body.is_eof() != between_requests:
-            self._head_size = 0
-        elif self._head_size or data.strip(b"\r\n"):  # some clients send an empty line after a body
-            self._grow_head(data)
+        if self._request_count != heads_before:
+            self._on_head_parsed(self._partial_head_length + len(data))
+        elif self._body.total_bytes != body_bytes_before or self._body.is_eof() != was_body_complete:
+            self._partial_head_length = 0
+        elif self._partial_head_length or data.strip(b"\r\n"):  # some clients send an empty line after a body
+            self._on_partial_head(data)
 
     def eof_received(self) -> bool:  # type: ignore[override]  # asyncio reads the result, which aiohttp does not use
         """Handle the end of the client's input, and return whether to keep the connection open.
@@ -243,8 +242,11 @@ class Connection(web.RequestHandler):
         that from a disconnect. The gate therefore serves a GET or HEAD request for a few more seconds. For any other
         request it assumes a disconnect, so that the agent does not work for a client that has left.
         """
-        pending = bool(self._messages) or self._waiter is None
-        if self._rejected or not (pending and self._half_closable and self._body.is_eof()) or self._responding:
+        # aiohttp has a `_waiter` only while it waits for the next request.
+        owes_response = bool(self._messages) or self._waiter is None
+        may_be_probe = owes_response and self._half_closable and self._body.is_eof()
+        # A client that closes in the middle of a response, such as a stream, has most likely left.
+        if self._is_given_up or not may_be_probe or self._responding:
             return False
         self._close_at = time.monotonic() + _HALF_CLOSE_SECONDS
         self._close = True  # close after the response
@@ -263,7 +265,7 @@ class Connection(web.RequestHandler):
 
     def pause_reading(self) -> None:
         """Account for the buffers of an upload that the receiver does not accept yet."""
-        if self._wire is not None:
+        if self._wire is not None:  # after `_abort`, the parser that aiohttp would pause is gone
             super().pause_reading()
             self._charge()
 
@@ -280,33 +282,34 @@ class Connection(web.RequestHandler):
             return False
         return request.content._waiter is not None  # noqa: SLF001 (nothing else shows that a reader is waiting)
 
-    def _parsed(self, input_bytes: int) -> None:
+    def _on_head_parsed(self, input_bytes: int) -> None:
         """Account for a head that has just been parsed, or reject it if it has exceeded a limit of aiohttp's parser."""
         message, self._body = self._messages[-1]
-        self._head_size = 0
-        if isinstance(message, RawRequestMessage):
+        self._partial_head_length = 0
+        if isinstance(message, RawRequestMessage):  # otherwise it describes an error of the parser
             self._half_closable = message.method in ("GET", "HEAD") and not message.upgrade
-            small = input_bytes < _SMALL_REQUEST_BYTES and len(message.raw_headers) < _FEW_HEADERS
-            if small and len(self._messages) == 1 and not self.busy:
-                return  # `begin` follows at once
+            is_small = input_bytes < _SMALL_REQUEST_BYTES and len(message.raw_headers) < _FEW_HEADERS
+            if is_small and len(self._messages) == 1 and not self.busy:
+                return  # no other request is ahead of it, so `begin` charges it at once
         elif isinstance(message.exc, LineTooLong) or message.message.startswith("Too many headers"):
-            self._reject(Limit.HEADER_SIZE)  # aiohttp would respond with 400
+            self._close_with_error(Limit.HEADER_SIZE)  # aiohttp would respond with 400
         self._charge()
 
-    def _keep_head(self, request: web.BaseRequest) -> int:
-        """Record the memory of a request's head, and return the head's size."""
-        size = _head_size(request.raw_path, request.raw_headers)
-        self._kept_bytes = _head_bytes(size, len(request.raw_headers))
-        return size
+    def _measure_head(self, request: web.BaseRequest) -> int:
+        """Record the memory of a request's head, and return the head's length."""
+        length = head_length(request.raw_path, request.raw_headers)
+        self._head_memory_bytes = head_memory_bytes(length, len(request.raw_headers))
+        return length
 
-    def _grow_head(self, data: bytes) -> None:
+    def _on_partial_head(self, data: bytes) -> None:
         """Count more bytes of an incomplete head, and reject the request if the head becomes too large."""
-        if not self._head_size:
-            self._head_at, self._head_lines = time.monotonic(), 0
-        self._head_size += len(data)
-        self._head_lines += data.count(b"\n")
-        if self._head_size > self._limits.head_bytes:
-            self._reject(Limit.HEADER_SIZE)
+        if not self._partial_head_length:
+            self._partial_head_at = time.monotonic()
+            self._partial_head_lines = 0
+        self._partial_head_length += len(data)
+        self._partial_head_lines += data.count(b"\n")
+        if self._partial_head_length > self._limits.head_bytes:
+            self._close_with_error(Limit.HEADER_SIZE)
         self._charge()
 
     def _charge(self) -> None:
@@ -318,45 +321,40 @@ class Connection(web.RequestHandler):
         """
         if self._wire is None:
             return
-        size = _CONNECTION_BYTES + self._kept_bytes + (0 if self._request is None else self._limits.request_bytes)
-        if self._head_size:
-            size += _head_bytes(self._head_size, self._head_lines)
+        size = CONNECTION_BYTES + self._head_memory_bytes
+        if self._request is not None:
+            size += self._limits.request_bytes
+        if self._partial_head_length:
+            size += head_memory_bytes(self._partial_head_length, self._partial_head_lines)
         for message, body in self._messages:  # parsed requests whose handlers have not started
             if isinstance(message, RawRequestMessage):
-                size += _head_bytes(_head_size(message.path, message.raw_headers), len(message.raw_headers))
+                size += head_memory_bytes(head_length(message.path, message.raw_headers), len(message.raw_headers))
                 size += body.total_bytes
         if self.writing_paused:
-            size += _DOWNLOAD_BYTES
-        if self._reading_paused or self._buffer_paused:
-            size += _UPLOAD_BYTES + unread_bytes(self._wire)
+            size += BLOCKED_DOWNLOAD_BYTES
+        if self._reading_paused or self._buffer_paused:  # by a full body buffer, or by too many pipelined requests
+            size += BLOCKED_UPLOAD_BYTES + unread_bytes(self._wire)
         elif self._request is not None:
-            size += _upload_bytes(self._request)
+            size += upload_memory_bytes(self._request)
         self._budget.charge(self, size)
 
     def _rejection(self, limit: Limit) -> web.Response:
         self._budget.violations.record(limit)
-        status, message = _ERRORS[limit]
-        response = refusal(status, message, 1 if status == 503 else None)
-        response.force_close()
-        return response
+        return rejection(limit)
 
-    def _reject(self, limit: Limit) -> None:
+    def _close_with_error(self, limit: Limit) -> None:
         """Cancel the request in progress, respond with an error if that is still possible, and close."""
-        if self._rejected or self.transport is None or self.transport.is_closing():
+        if self._is_given_up or self.transport is None or self.transport.is_closing():
             return
         self._budget.violations.record(limit)
-        self._rejected = True
+        self._is_given_up = True
         # If the oversized head follows a request that is still in progress, the client would take the 431 for the
         # response to that earlier request.
-        pipelined = limit is Limit.HEADER_SIZE and self._request is not None and self._request.content.is_eof()
-        if self._responding or self.writing_paused or pipelined:
-            self._abort()
+        is_pipelined = limit is Limit.HEADER_SIZE and self._request is not None and self._request.content.is_eof()
+        if self._responding or self.writing_paused or is_pipelined:
+            self._abort()  # no error response can reach the client as such
             return
-        status, message = _ERRORS[limit]
-        body = error_body(message).encode()
-        headers = {"Content-Type": "application/json", "Content-Length": str(len(body)), "Connection": "close"}
-        headers |= {"Retry-After": "1"} if status == 503 else {}
-        self.transport.write(head(f"HTTP/1.1 {status} {HTTPStatus(status).phrase}", headers) + body)
+        self.transport.write(serialized_rejection(limit))
         with suppress(OSError):
             self.transport.write_eof()
         self._close_at = time.monotonic() + _LINGER_SECONDS
@@ -366,29 +364,14 @@ class Connection(web.RequestHandler):
 
     def _abort(self) -> None:
         """Close the connection at once, without a response, and release its charge."""
-        wire, self._wire = self._wire, None
+        wire = self._wire
+        self._wire = None
         self._budget.release(self)
         if wire is not None:
             wire.abort()
+        self._is_given_up = True
         # Free the parsed input now. The event loop may read a thousand other connections before it reports the close.
-        self._rejected, self._parser = True, None
+        self._parser = None
         self._messages.clear()
         if self._task_handler is not None:
             self._task_handler.cancel()
-
-
-def _head_size(target: str, headers: Iterable[tuple[bytes, bytes]]) -> int:
-    """Return the approximate size of a head on the wire. The separator and line end add 4 bytes to each header."""
-    return len(target) + sum([len(name) + len(value) + 4 for name, value in headers])
-
-
-def _head_bytes(size: int, lines: int) -> int:
-    """Return the estimated memory of a parsed head that had this size and this number of lines."""
-    return _BYTES_PER_HEAD_BYTE * size + _BYTES_PER_HEADER * lines
-
-
-def _upload_bytes(request: web.BaseRequest) -> int:
-    """Return the memory to reserve for the part of a body that has not been forwarded."""
-    if request.content.at_eof():
-        return 0
-    return min(request.content_length or _UPLOAD_BYTES, _UPLOAD_BYTES)

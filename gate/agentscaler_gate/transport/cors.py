@@ -16,7 +16,9 @@ from aiohttp import web
 _ALLOW_ORIGIN: Final = "Access-Control-Allow-Origin"
 _ALLOW_CREDENTIALS: Final = "Access-Control-Allow-Credentials"
 _MAX_ORIGINS: Final = 256
+"""The most origins that the gate remembers. Clients choose them, so their memory needs a bound."""
 _MAX_ORIGIN_LENGTH: Final = 300
+"""The longest origin that it remembers, in characters. That fits a scheme, the longest host name and a port."""
 
 
 class Cors:
@@ -24,13 +26,14 @@ class Cors:
 
     def __init__(self) -> None:
         self._allowed: dict[str, dict[str, str]] = {}
+        """The CORS headers by origin, the least recently seen first."""
 
     def learn(self, origin: str, response: web.StreamResponse) -> None:
         """Remember the CORS headers of the agent's response, if they allow the origin. Keep only the latest origins."""
         allowed = response.headers.get(_ALLOW_ORIGIN)
         if allowed not in (origin, "*") or len(origin) > _MAX_ORIGIN_LENGTH:
             return
-        self._allowed.pop(origin, None)
+        self._allowed.pop(origin, None)  # so that the origin becomes the newest entry
         self._allowed[origin] = {_ALLOW_ORIGIN: allowed}
         if response.headers.get(_ALLOW_CREDENTIALS) == "true":
             self._allowed[origin][_ALLOW_CREDENTIALS] = "true"

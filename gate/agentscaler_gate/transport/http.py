@@ -42,8 +42,9 @@ from agentscaler_gate.transport.upstream_protocol import SingleUseProtocol, Upst
 LONGEST_HEADER: Final = 65_536
 """Maximum header size in bytes. It is generous, so that the gate rejects no request that the agent would accept."""
 MOST_HEADERS: Final = 2_000
+"""Maximum number of headers. It is generous for the same reason."""
 PIECE_BYTES: Final = 32_768
-"""Maximum size of one read from a socket."""
+"""Maximum size of one read from a socket. It bounds the memory that one connection can add at a time."""
 BUFFER_BYTES: Final = 16_384
 """Reading from a connection pauses when more than twice this much has not been forwarded."""
 REFUSAL_STATUSES: Final = (429, 503)
@@ -54,7 +55,7 @@ SERVICE_HEADER: Final = "Agentscaler-Service"
 
 It is set by the standby, the gate that receives requests while a service has no pods. No proxy passes it on.
 """
-_OF_ONE_CONNECTION: Final = frozenset(
+_HOP_BY_HOP: Final = frozenset(
     {
         SERVICE_HEADER.lower(),
         "connection",
@@ -81,14 +82,15 @@ def session(*, kept_seconds: float | None, connect_seconds: float, local: bool =
     """
 
     def new_socket(address: AddrInfoType) -> socket.socket:
-        sock = socket.socket(*address[:3])
+        sock = socket.socket(*address[:3])  # family, type and protocol
         configure(sock, local=local)
         return sock
 
+    # A limit of 0 allows any number of connections. aiohttp would otherwise make requests wait above 100.
     connector = TCPConnector(limit=0, keepalive_timeout=kept_seconds, socket_factory=new_socket)
     factory = partial(SingleUseProtocol if kept_seconds is None else UpstreamProtocol, loop=asyncio.get_running_loop())
     connector._factory = factory  # type: ignore[assignment]  # noqa: SLF001 (there is no public hook)
-    created = ClientSession(
+    client = ClientSession(
         connector=connector,
         response_class=UpstreamResponse,
         # A response may take hours and be silent for as long. Only the client knows when to give up.
@@ -102,8 +104,8 @@ def session(*, kept_seconds: float | None, connect_seconds: float, local: bool =
         read_bufsize=BUFFER_BYTES,
     )
     # aiohttp retries GET, PUT and DELETE after a closed connection, which could make the agent do the work twice.
-    created._retry_connection = False  # noqa: SLF001 (there is no other way)
-    return created
+    client._retry_connection = False  # noqa: SLF001 (there is no other way)
+    return client
 
 
 def head(status_line: str, headers: Mapping[str, str]) -> bytes:
@@ -136,20 +138,21 @@ def reason(error: Exception) -> str:
 
 def end_to_end(headers: Mapping[str, str]) -> CIMultiDict[str]:
     """Return the headers without hop-by-hop headers (RFC 9110, section 7.6.1)."""
-    created = CIMultiDict(headers)
-    names = set(map(str.lower, created))
-    if len(names) == len(created) and created.get("Connection", "keep-alive").lower() == "keep-alive":  # the usual case
-        for name in names & _OF_ONE_CONNECTION:
-            del created[name]
-        return created
+    result = CIMultiDict(headers)
+    names = set(map(str.lower, result))
+    # In the usual case, no header is repeated and `Connection` names no other header. A few deletions are then enough.
+    if len(names) == len(result) and result.get("Connection", "keep-alive").lower() == "keep-alive":
+        for name in names & _HOP_BY_HOP:
+            del result[name]
+        return result
     # The `Connection` header can name further headers that are hop-by-hop.
-    named = {name.strip().lower() for value in created.getall("Connection", ()) for name in value.split(",")}
-    dropped = _OF_ONE_CONNECTION | named
+    named = {name.strip().lower() for value in result.getall("Connection", ()) for name in value.split(",")}
+    dropped = _HOP_BY_HOP | named
     # Repeated headers get one spelling, because aiohttp's client keeps only the last of `X-A` and `x-a`.
     spellings: dict[str, str] = {}
     return CIMultiDict(
         (spellings.setdefault(lower, name), value)
-        for name, value in created.items()
+        for name, value in result.items()
         if (lower := name.lower()) not in dropped
     )
 
@@ -176,6 +179,7 @@ def refusal(
     status: int, what: str, retry_after_seconds: float | None, headers: Mapping[str, str] = MappingProxyType({})
 ) -> web.Response:
     """Return an error response that the gate generates itself. It is retryable unless the delay is None."""
+    # The header takes whole seconds, and 0 would make clients retry without a pause.
     retry = {} if retry_after_seconds is None else {"Retry-After": str(max(1, math.ceil(retry_after_seconds)))}
     return web.Response(
         status=status, text=error_body(what), content_type="application/json", headers={**retry, **headers}
@@ -241,15 +245,17 @@ async def pass_on(
         aiohttp.ClientError: The server closed the connection before the end of the response.
     """
     closed = delimiting_close(upstream_response)
-    if closed is None and upstream_response.content.is_eof() and upstream_response.content.exception() is None:
-        proxied.hold_headers()  # the whole response is here, so one packet can carry it
+    content = upstream_response.content
+    has_whole_body = closed is None and content.is_eof() and content.exception() is None
+    if has_whole_body:
+        proxied.hold_headers()  # so that one packet can carry the whole response
     await proxied.prepare(request)
     writer = request.writer
     while chunk := await upstream_response.content.readany():
         read(chunk)
         await writer.write(chunk, drain=False)  # type: ignore[call-arg]  # the abstract writer lacks the option
         del chunk  # otherwise every open stream holds its last chunk while it waits
-        if request.protocol.writing_paused:
+        if request.protocol.writing_paused:  # the client reads more slowly than upstream sends
             await writer.drain()
     if closed is not None and closed.done():
         closed.result()  # raises if the connection was reset

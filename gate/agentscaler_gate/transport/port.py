@@ -21,12 +21,13 @@ from aiohttp import web
 
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.transport.budget import Budget
-from agentscaler_gate.transport.connection import Connection, Limits
+from agentscaler_gate.transport.connection import Connection
 from agentscaler_gate.transport.cors import Cors
+from agentscaler_gate.transport.limits import Limits
 from agentscaler_gate.transport.sockets import configure
 
 _REQUEST_FOLLOWS_SECONDS: Final = 1.0
-"""Time that a client that has just connected gets to send its request."""
+"""When the listener shuts, a client that has just connected gets this long to send its request."""
 _WAIT_ABOVE_SHARE: Final = 0.7
 """On a listener whose requests can wait for memory, they wait if more than this share of the budget is in use.
 
@@ -38,12 +39,17 @@ _BURST_SHARE: Final = 0.25
 The end of those requests frees memory soon. Other memory, such as that of open streams, may be held for hours.
 """
 _POLL_SECONDS: Final = 0.05
+"""How often the first waiting request checks whether memory has become free."""
+_BACKLOG: Final = 1024
+"""The connections that the kernel queues until the gate accepts them. More than aiohttp's 128, to absorb a burst."""
 
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 class _Server(web.Server):
+    """Creates a `Connection` for each client. If the client disconnects, its handler is canceled."""
+
     def __init__(self, handler: Handler, limits: Limits, budget: Budget) -> None:
         super().__init__(handler, handler_cancellation=True)
         self._limits = limits
@@ -63,8 +69,8 @@ async def _stop(site: web.BaseSite) -> None:
     asyncio creates the transport of a connection one iteration after it has accepted it. If the listener is closed by
     then, asyncio neither serves nor closes the connection, and the client waits until it times out.
     """
-    for each in _listener(site).sockets:
-        asyncio.get_running_loop().remove_reader(each.fileno())
+    for sock in _listener(site).sockets:
+        asyncio.get_running_loop().remove_reader(sock.fileno())
     try:
         await asyncio.sleep(0)
     finally:
@@ -86,8 +92,9 @@ class Port:
         self._address = address
         self._budget = budget
         self._limits = limits
-        self._in_progress = 0
-        self._next_in_line = asyncio.Lock()
+        self._requests_in_progress = 0
+        self._memory_queue = asyncio.Lock()
+        """Keeps the requests that wait for memory in order of arrival. The first of them holds the lock."""
         self._opening_or_closing = asyncio.Lock()
         self._cors = Cors()
         self._server = _Server(self._handle, limits, budget)
@@ -100,7 +107,7 @@ class Port:
 
     async def __aexit__(self, *_: object) -> None:
         await self._stop_listening()
-        # aiohttp waits a minute for a connection whose handler has not started when the cleanup begins.
+        # Let the handlers of new connections start. aiohttp's cleanup would wait a minute for one that has not.
         await asyncio.sleep(0)
         await self._runner.cleanup()
 
@@ -132,14 +139,14 @@ class Port:
         async with self._opening_or_closing:
             if self.is_open:
                 return
-            site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=1024)
+            site = web.TCPSite(self._runner, self._address.host or None, self._address.port, backlog=_BACKLOG)
             try:
                 await site.start()
             except OSError:
                 await site.stop()  # aiohttp registers a site before it binds the port
                 raise
-            for each in _listener(site).sockets:
-                configure(each)
+            for sock in _listener(site).sockets:
+                configure(sock)
 
     async def _stop_listening(self) -> None:
         async with self._opening_or_closing:
@@ -147,33 +154,37 @@ class Port:
                 await _stop(site)
 
     async def _handle(self, request: web.BaseRequest) -> web.StreamResponse:
+        """Admit or reject a request, and let the handler serve an admitted one."""
         connection = cast("Connection", request.protocol)
-        if self._limits.memory_wait_seconds and (self._next_in_line.locked() or self._is_crowded()):
+        # If other requests are waiting, a new one waits behind them, even if some memory has just become free.
+        if self._limits.memory_wait_seconds and (self._memory_queue.locked() or self._is_crowded()):
             connection.defer(request)
             await self._wait_for_memory()
         response: web.StreamResponse | None = connection.begin(request)
-        if response is None:
-            self._in_progress += 1
+        if response is None:  # admitted
+            self._requests_in_progress += 1
             try:
                 response = await self._handler(request)
             finally:
-                self._in_progress -= 1
+                self._requests_in_progress -= 1
                 connection.end()
         if (origin := request.headers.get("Origin")) is not None:
-            # A response that has already been sent came from upstream, and shows which origins are allowed. Any other
-            # response is the gate's own, and needs the same CORS headers.
-            (self._cors.learn if response.prepared else self._cors.apply)(origin, response)
+            if response.prepared:  # it has been streamed from upstream, and shows which origins are allowed
+                self._cors.learn(origin, response)
+            else:  # it is the gate's own, and needs the same CORS headers
+                self._cors.apply(origin, response)
         return response
 
     def _is_crowded(self) -> bool:
         """Return whether memory is short, and the end of this listener's own requests will free some."""
-        budget, request_bytes = self._budget, self._limits.request_bytes
-        is_burst = self._in_progress * request_bytes >= _BURST_SHARE * budget.capacity_bytes
+        budget = self._budget
+        request_bytes = self._limits.request_bytes
+        is_burst = self._requests_in_progress * request_bytes >= _BURST_SHARE * budget.capacity_bytes
         return is_burst and not budget.has_room(request_bytes, _WAIT_ABOVE_SHARE)
 
     async def _wait_for_memory(self) -> None:
         """Wait in the order of arrival. After the timeout, the request is admitted or rejected like any other."""
         with suppress(TimeoutError):
-            async with asyncio.timeout(self._limits.memory_wait_seconds), self._next_in_line:
+            async with asyncio.timeout(self._limits.memory_wait_seconds), self._memory_queue:
                 while self._is_crowded():  # noqa: ASYNC110 (buffers and connections free memory without an event)
                     await asyncio.sleep(_POLL_SECONDS)

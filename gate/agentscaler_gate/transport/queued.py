@@ -61,10 +61,11 @@ class _Watch:
         self._timer.cancel()
 
     async def confirm(self) -> None:
-        """At the end of a wait that was not short, check once more, and cancel the handler if the client has left."""
+        """At the end of the wait, check once more, and cancel the handler if the client has left."""
+        # After a very short wait, the client has hardly had time to leave, and a probe would only delay the run.
         if self._loop.time() - self._started_at < _CHECK_SECONDS:
             return
-        if self._probe(keep=0):
+        if self._probe(saved_bytes=0):
             await asyncio.sleep(_RESET_SECONDS)
         if self._abort_if_closed():
             raise asyncio.CancelledError
@@ -73,29 +74,33 @@ class _Watch:
         self._timer = self._loop.call_later(_CHECK_SECONDS, self._check)
         if self._loop.time() - self._started_at >= self._probe_after_seconds:
             self._probe_after_seconds *= 2
-            self._probe(keep=1)
+            self._probe(saved_bytes=1)  # the last byte is for `confirm`
         self._abort_if_closed()
 
     def _abort_if_closed(self) -> bool:
+        """Abort the connection if the client has closed it, and return whether the connection is gone."""
         transport = self._request.transport
         if transport is not None and peer_closed(transport):
             transport.abort()
         return transport is None or transport.is_closing()
 
-    def _probe(self, *, keep: int) -> bool:
+    def _probe(self, *, saved_bytes: int) -> bool:
         """Send the next byte of the status line if a close could be hidden, and return whether it was sent.
 
-        `keep` is the number of bytes to save for later probes. No close is hidden while the gate is still reading, or
-        if the whole body has reached this host.
+        `saved_bytes` is the number of bytes to leave for later probes.
         """
-        request, transport = self._request, self._request.transport
+        request = self._request
+        transport = request.transport
         if transport is None or transport.is_closing() or transport.is_reading():
-            return False
-        if request.content.total_bytes + unread_bytes(transport) >= (request.content_length or float("inf")):
-            return False
-        early = transport if isinstance(transport, _EarlyStatusLine) else _EarlyStatusLine(request, transport)
-        request.protocol.transport = cast("asyncio.Transport", early)
-        return early.send_next(keep)
+            return False  # while the gate is reading, it sees a close by itself
+        arrived_bytes = request.content.total_bytes + unread_bytes(transport)
+        has_whole_body_arrived = arrived_bytes >= (request.content_length or float("inf"))  # never if it has no length
+        if has_whole_body_arrived:
+            return False  # a close would have reached the kernel too
+        # The first probe wraps the transport through which aiohttp will write the response.
+        wrapper = transport if isinstance(transport, _EarlyStatusLine) else _EarlyStatusLine(request, transport)
+        request.protocol.transport = cast("asyncio.Transport", wrapper)
+        return wrapper.send_next(saved_bytes)
 
 
 class _EarlyStatusLine:
@@ -105,23 +110,26 @@ class _EarlyStatusLine:
         self._protocol = request.protocol
         self._transport = transport
         self._prefix = f"HTTP/{request.version.major}.{request.version.minor} ".encode()
-        self._sent = 0
+        self._sent_bytes = 0
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._transport, name)
 
-    def send_next(self, keep: int) -> bool:
-        if self._sent + keep >= len(self._prefix):
+    def send_next(self, saved_bytes: int) -> bool:
+        """Send one more byte, unless only `saved_bytes` are left. Return whether it was sent."""
+        if self._sent_bytes + saved_bytes >= len(self._prefix):
             return False
-        self._transport.write(self._prefix[self._sent : self._sent + 1])
-        self._sent += 1
+        self._transport.write(self._prefix[self._sent_bytes : self._sent_bytes + 1])
+        self._sent_bytes += 1
         return True
 
     def write(self, data: bytes) -> None:
-        sent, self._sent = self._sent, 0
+        """Write the start of the response without the bytes that were sent, and remove this wrapper."""
+        sent_bytes = self._sent_bytes
+        self._sent_bytes = 0
         if self._protocol.transport is not None:
             self._protocol.transport = self._transport
-        self._transport.write(data[sent:])
+        self._transport.write(data[sent_bytes:])
 
     def writelines(self, pieces: Iterable[bytes]) -> None:
         self.write(b"".join(pieces))

@@ -48,11 +48,12 @@ class RequestBody:
     def __init__(self, request: web.BaseRequest) -> None:
         self._request = request
         self._prefix = b""
-        self._asked = False
+        self._has_asked_for_body = False
         self.forwarded = not request.body_exists
         """Whether the whole body has been passed on."""
         self.listener: UploadListener | None = None
         self._waited_seconds = 0.0
+        """The total time for which the gate has waited for the client's next chunk."""
 
     @property
     def prefix(self) -> bytes:
@@ -67,7 +68,7 @@ class RequestBody:
         request = self._request
         if not request.body_exists or not json_rpc.is_examined(request.headers.get):
             return ()
-        self._ask()
+        self._ask_for_body_once()
         self._prefix = request.content.read_nowait()  # a small body usually arrives with the headers
         if not request.content.at_eof():
             with suppress(TimeoutError):
@@ -93,17 +94,21 @@ class RequestBody:
 
     def take_whole(self) -> bytes:
         """Return a body that `is_whole`, for sending it now."""
-        whole, self._prefix, self.forwarded = self._prefix, b"", True
+        whole = self._prefix
+        self._prefix = b""
+        self.forwarded = True
         return whole
 
     async def _chunks(self) -> AsyncIterator[bytes]:
         """Yield the prefix, and then the rest of the body as it arrives. The listener can delay the last chunk."""
-        self._ask()
+        self._ask_for_body_once()
         content = self._request.content
-        chunk, self._prefix = self._prefix, b""
+        chunk = self._prefix
+        self._prefix = b""
         while not self.forwarded:
             chunk = chunk or await self._read()
-            if (is_last := content.at_eof()) and self.listener is not None:
+            is_last = content.at_eof()
+            if is_last and self.listener is not None:
                 await self.listener.completed()
             self.forwarded = is_last
             if chunk:
@@ -116,20 +121,21 @@ class RequestBody:
         For example, if the first two chunks took 0.2 s each, the listener is notified 0.1 s into the third wait.
         """
         if self.listener is None or self._waited_seconds >= SLOW_SECONDS:
-            return await self._request.content.readany()
-        began = time.monotonic()
+            return await self._request.content.readany()  # no listener needs a notification any longer
+        started_at = time.monotonic()
         timer = asyncio.get_running_loop().call_later(SLOW_SECONDS - self._waited_seconds, self.listener.slowed)
         try:
             return await self._request.content.readany()
         finally:
-            self._waited_seconds += time.monotonic() - began
+            self._waited_seconds += time.monotonic() - started_at
+            # Once the total is reached, the timer is due. It must fire, because later reads set no timer.
             if self._waited_seconds < SLOW_SECONDS:
                 timer.cancel()
 
-    def _ask(self) -> None:
+    def _ask_for_body_once(self) -> None:
         """Send `100 Continue` once, if the client waits for that before it sends the body."""
-        if not self._asked:
-            self._asked = True
+        if not self._has_asked_for_body:
+            self._has_asked_for_body = True
             ask_for_body(self._request)
 
 
@@ -149,9 +155,11 @@ class _Whole(BytesPayload):
 def _without_payload(message: json_rpc.Message) -> json_rpc.Message:
     """Keep only the parameters that refer to earlier requests. Parsed JSON can be far larger than its text."""
     if not isinstance(params := message.params, dict):
-        return replace(message, params=None if params is None else {})
+        return replace(message, params=None if params is None else {})  # keep only whether there were any
     kept = {name: value for name in _REFERENCES if isinstance(value := params.get(name), str | int)}
     # For an A2A message, keep only the fact that it continues an earlier task or conversation.
-    if isinstance(inner := params.get("message"), dict) and (inner.get("taskId") or inner.get("contextId")):
+    if isinstance(a2a_message := params.get("message"), dict) and (
+        a2a_message.get("taskId") or a2a_message.get("contextId")
+    ):
         kept["message"] = True
     return replace(message, params=kept)

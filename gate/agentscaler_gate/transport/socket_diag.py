@@ -19,10 +19,17 @@ from enum import IntEnum
 from typing import Final, NamedTuple
 
 _NETLINK_SOCK_DIAG: Final = 4
+"""The netlink protocol for questions about sockets."""
 _SOCK_DIAG_BY_FAMILY: Final = 20
+"""The message type of the request, and of each socket in the reply."""
 _DUMP_REQUEST: Final = 0x301
+"""The flags `NLM_F_REQUEST | NLM_F_DUMP`, which ask for all matching sockets."""
 _INET_DIAG_INFO: Final = 2
+"""The type of the attribute that contains a socket's `tcp_info`."""
 _TIMEOUT_SECONDS: Final = 1.0
+"""The longest wait for the kernel's reply."""
+_RECEIVE_BYTES: Final = 65_536
+"""The buffer for one part of the reply, which can describe many sockets."""
 _HEADER: Final = struct.Struct("=IHH8x")
 """`nlmsghdr`: length, type and flags."""
 _REQUEST: Final = struct.Struct("=BBBxI48x")
@@ -46,6 +53,7 @@ class TcpSocket(NamedTuple):
     """One socket of the pod."""
 
     uid: int
+    """The user ID of the process that owns it."""
     local_port: int
     remote_port: int
     within_pod: bool
@@ -54,6 +62,7 @@ class TcpSocket(NamedTuple):
     received_seconds_ago: float | None
     """None if it has never received data."""
     inode: int = 0
+    """The number by which `/proc/PID/fd` refers to it."""
 
 
 def tcp_sockets(state: State) -> Iterator[TcpSocket]:
@@ -68,18 +77,23 @@ def tcp_sockets(state: State) -> Iterator[TcpSocket]:
 
 
 def _dump(family: int, state: State) -> Iterator[bytes]:
-    request = _REQUEST.pack(family, socket.IPPROTO_TCP, 1 << (_INET_DIAG_INFO - 1), 1 << state)
+    """Yield the kernel's message about each socket of one IP version in one state."""
+    # Both are bit masks. The kernel numbers the bits of attributes from 1, and those of states from 0.
+    wanted_attributes = 1 << (_INET_DIAG_INFO - 1)
+    wanted_states = 1 << state
+    request = _REQUEST.pack(family, socket.IPPROTO_TCP, wanted_attributes, wanted_states)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_SOCK_DIAG) as kernel:
         kernel.settimeout(_TIMEOUT_SECONDS)
         kernel.send(_HEADER.pack(_HEADER.size + len(request), _SOCK_DIAG_BY_FAMILY, _DUMP_REQUEST) + request)
         while True:
-            for kind, message in _records(kernel.recv(65_536), _HEADER):
+            for kind, message in _records(kernel.recv(_RECEIVE_BYTES), _HEADER):
                 if kind != _SOCK_DIAG_BY_FAMILY:  # the end of the list, or an error
                     return
                 yield message
 
 
 def _parse(message: bytes) -> TcpSocket | None:
+    """Return the socket that a message describes, or None if the kernel has not included its times."""
     local_port, remote_port, local, remote, uid, inode = _MESSAGE.unpack_from(message)
     info = dict(_records(message[_MESSAGE.size :], _ATTRIBUTE)).get(_INET_DIAG_INFO, b"")
     if len(info) < _TCP_INFO.size:
@@ -98,8 +112,9 @@ def _parse(message: bytes) -> TcpSocket | None:
 
 def _records(data: bytes, header: struct.Struct) -> Iterator[tuple[int, bytes]]:
     """Yield the type and the payload of each netlink message or attribute. They are aligned to four bytes."""
-    at = 0
-    while at + header.size <= len(data):
-        length, kind, *_ = header.unpack_from(data, at)
-        yield kind, data[at + header.size : at + length]
-        at += (max(length, header.size) + 3) & ~3
+    offset = 0
+    while offset + header.size <= len(data):
+        length, kind, *_ = header.unpack_from(data, offset)
+        yield kind, data[offset + header.size : offset + length]
+        record_bytes = max(length, header.size)  # so that a length of 0 cannot make the loop endless
+        offset += (record_bytes + 3) & ~3  # rounded up to a multiple of four

@@ -37,6 +37,8 @@ _KEEPALIVE_SECONDS: Final = 60
 
 A call to a model can be silent for minutes, and NAT gateways would drop such a connection.
 """
+_KEEPALIVE_PACKETS: Final = 5
+"""The number of unanswered keep-alive packets, one per `_KEEPALIVE_SECONDS`, after which TCP closes the connection."""
 
 
 def configure(sock: socket.socket | TransportSocket, *, local: bool = False) -> None:
@@ -52,7 +54,7 @@ def configure(sock: socket.socket | TransportSocket, *, local: bool = False) -> 
         (socket.IPPROTO_TCP, "TCP_KEEPIDLE", _KEEPALIVE_SECONDS),
         (socket.IPPROTO_TCP, "TCP_KEEPALIVE", _KEEPALIVE_SECONDS),  # the name of TCP_KEEPIDLE on macOS
         (socket.IPPROTO_TCP, "TCP_KEEPINTVL", _KEEPALIVE_SECONDS),
-        (socket.IPPROTO_TCP, "TCP_KEEPCNT", 5),
+        (socket.IPPROTO_TCP, "TCP_KEEPCNT", _KEEPALIVE_PACKETS),
     ]
     if local:
         options.append((socket.SOL_SOCKET, "SO_RCVBUF", _LOCAL_RECEIVE_BYTES))
@@ -93,6 +95,7 @@ def peer_closed(transport: asyncio.BaseTransport) -> bool:
     if transport.is_closing():
         return True
     poll = select.poll()
+    # Only Linux has POLLRDHUP, which reports the close as soon as it has arrived.
     poll.register(transport.get_extra_info("socket").fileno(), getattr(select, "POLLRDHUP", select.POLLHUP))
     return bool(poll.poll(0))
 

@@ -17,7 +17,15 @@ from typing import Final
 
 from multidict import CIMultiDict
 
-_OTHER_CLAIMS: Final = ("Forwarded", *(f"X-Forwarded-{each}" for each in ("Host", "Port", "Prefix", "Protocol", "Ssl")))
+_OTHER_CLAIMS: Final = (
+    "Forwarded",
+    "X-Forwarded-Host",
+    "X-Forwarded-Port",
+    "X-Forwarded-Prefix",
+    "X-Forwarded-Protocol",
+    "X-Forwarded-Ssl",
+)
+"""The headers that are removed if the client is not a trusted proxy."""
 
 
 class TrustedProxies:
@@ -25,7 +33,8 @@ class TrustedProxies:
 
     def __init__(self, listed: str) -> None:
         self._networks: list[IPv4Network | IPv6Network] = []
-        for entry in ("0.0.0.0/0", "::/0") if listed.strip() == "*" else listed.split(","):
+        entries = ["0.0.0.0/0", "::/0"] if listed.strip() == "*" else listed.split(",")
+        for entry in entries:
             with suppress(ValueError):
                 self._networks.append(ip_network(entry.strip()))
 
@@ -46,4 +55,4 @@ class TrustedProxies:
             address = ip_address(client)
         except ValueError:
             return False
-        return any(address in each for each in self._networks)
+        return any(address in network for network in self._networks)

@@ -18,7 +18,7 @@ from aiohttp.http import StreamWriter
 from agentscaler_gate.transport.http import BUFFER_BYTES, head
 
 
-class _Bytes:
+class _PassThroughParser:
     """Replaces aiohttp's WebSocket frame parser and passes the bytes through unchanged."""
 
     def __init__(self, protocol: BaseProtocol) -> None:
@@ -27,7 +27,7 @@ class _Bytes:
 
     def feed_data(self, data: bytes) -> tuple[bool, bytes]:
         self.stream.feed_data(data)
-        return False, b""
+        return False, b""  # tells aiohttp that the stream continues, and no bytes are left over
 
     def feed_eof(self) -> None:
         self.stream.feed_eof()
@@ -54,9 +54,10 @@ async def tunnel(
     assert upstream_response.connection is not None
     agent: Any = upstream_response.connection.protocol
     if client.transport is None or agent is None or agent.transport is None:
-        return
+        return  # one side has already disconnected
     client.transport.write(head(f"HTTP/1.1 101 {upstream_response.reason}", upstream_response.headers))
-    from_client, from_agent = _Bytes(client), _Bytes(agent)
+    from_client = _PassThroughParser(client)
+    from_agent = _PassThroughParser(agent)
     client.set_parser(from_client)
     agent.set_parser(from_agent, from_agent.stream)
     pumps = [
@@ -74,11 +75,11 @@ async def tunnel(
                 protocol.transport.close()  # buffered data is still sent
 
 
-async def _pump(stream: StreamReader, to: Any, observe: Callable[[bytes], None]) -> None:
-    """Copy one direction to the aiohttp protocol `to`. Wait after each write, so a slow receiver slows the sender."""
-    writer = StreamWriter(to, asyncio.get_running_loop())
-    while (data := await stream.readany()) and to.transport is not None:
-        to.transport.write(data)
+async def _pump(stream: StreamReader, receiver: Any, observe: Callable[[bytes], None]) -> None:
+    """Copy one direction to an aiohttp protocol. Wait after each write, so that a slow receiver slows the sender."""
+    writer = StreamWriter(receiver, asyncio.get_running_loop())
+    while (data := await stream.readany()) and receiver.transport is not None:
+        receiver.transport.write(data)
         observe(data)
         del data  # otherwise every open connection holds its last message while it waits
         await writer.drain()

@@ -24,7 +24,7 @@ from aiohttp.http import RawResponseMessage
 
 from agentscaler_gate.transport.sockets import cap_receive_buffer
 
-_SALVAGED_BYTES: Final = 65_536
+_MAX_EARLY_RESPONSE_BYTES: Final = 65_536
 """The most bytes of an early response that are read from a connection that has failed."""
 
 on_interim: Final[ContextVar[Callable[[RawResponseMessage], None] | None]] = ContextVar("on_interim", default=None)
@@ -39,19 +39,19 @@ class UpstreamProtocol(ResponseHandler):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Pause the sender as soon as the kernel stops accepting data."""
         super().connection_made(transport)
-        if self.transport is not None and self._is_plain:
+        if self.transport is not None and self._is_unencrypted:
             self.transport.set_write_buffer_limits(0)
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Read the response that preceded a reset."""
         if exc is not None:
-            self._salvage()
+            self._read_early_response()
         super().connection_lost(exc)
 
     def set_exception(self, exc: BaseException, *cause: Any, **named: Any) -> None:
         """Read the response that preceded a failed write."""
         if isinstance(exc, OSError):
-            self._salvage()
+            self._read_early_response()
         super().set_exception(exc, *cause, **named)
 
     def pause_reading(self) -> None:
@@ -62,30 +62,31 @@ class UpstreamProtocol(ResponseHandler):
 
     def feed_data(self, data: tuple[RawResponseMessage, StreamReader], size: int = 0) -> None:
         """Deliver a parsed response."""
+        # The client gets 100 Continue from the gate itself, and 101 is the final response to an upgrade.
         if 102 <= data[0].code < 200 and self.on_interim is not None:
             self.on_interim(data[0])
         super().feed_data(data, size)
 
     def close(self) -> None:
         """Close the connection. Discard the rest of an upload, because the server may never read it."""
-        if self.transport is not None and not self.upgraded and self._is_plain and self.writing_paused:
-            self.abort()
+        if self.transport is not None and not self.upgraded and self._is_unencrypted and self.writing_paused:
+            self.abort()  # a normal close would keep the socket open until the unsent data is sent
         super().close()
 
     @property
-    def _is_plain(self) -> bool:
+    def _is_unencrypted(self) -> bool:
         """Whether the connection is open and does not use TLS, so that the socket carries the HTTP bytes themselves."""
         return self.transport is not None and self.transport.get_extra_info("sslcontext") is None
 
-    def _salvage(self) -> None:
+    def _read_early_response(self) -> None:
         """Read what the kernel still holds.
 
         A server that rejects an upload can respond and close without reading it. The next write then fails, and asyncio
         closes the socket without reading the response.
         """
-        if self.transport is not None and self._is_plain and not self.is_eof():
+        if self.transport is not None and self._is_unencrypted and not self.is_eof():
             with suppress(OSError):
-                if data := os.read(self.transport.get_extra_info("socket").fileno(), _SALVAGED_BYTES):
+                if data := os.read(self.transport.get_extra_info("socket").fileno(), _MAX_EARLY_RESPONSE_BYTES):
                     self.data_received(data)
 
 

@@ -11,9 +11,10 @@ from aiohttp import ClientConnectorError, ClientSession, web
 from prometheus_client import CollectorRegistry
 
 from agentscaler_gate.transport.address import Address
-from agentscaler_gate.transport.budget import Budget, Violations
-from agentscaler_gate.transport.connection import Limits
+from agentscaler_gate.transport.budget import Budget
+from agentscaler_gate.transport.limits import Limits
 from agentscaler_gate.transport.port import Port
+from agentscaler_gate.transport.violations import Violations
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 
 pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]

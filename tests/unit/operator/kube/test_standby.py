@@ -200,7 +200,7 @@ def test_a_standby_that_no_operator_polls_fails_health_checks_until_it_finds_a_p
     hold.polled_at -= UNATTENDED_SECONDS + 1
     assert ("no operator" in hold.failure, hold.needs_lookup()) == (True, True)
     assert "does not contact it. An administrator can start a pod with `kubectl scale" in str(hold.expired())
-    hold.found = (Address("10.0.0.1", 80),)
+    hold.pods.from_dns = (Address("10.0.0.1", 80),)
     assert hold.failure == ""
 
 
@@ -209,7 +209,7 @@ def test_waiting_is_in_vain_after_a_whole_hold_without_a_pod():
     assert not hold.is_in_vain
     hold.expired()
     assert hold.is_in_vain, "an evicted standby then releases its quota"
-    hold.found = (Address("10.0.0.1", 15080),)
+    hold.pods.from_dns = (Address("10.0.0.1", 15080),)
     assert not hold.is_in_vain
 
 
@@ -225,7 +225,7 @@ async def test_a_free_worker_costs_few_searches_however_many_clients_wait(monkey
 
     runs = [asyncio.create_task(run("batch" if number < 30 else f"user {number}")) for number in range(60)]
     await asyncio.sleep(0)
-    hold.follow(Backends(ready=(pod,), workers=2))
+    hold.pods.follow(Backends(ready=(pod,), workers=2))
     hold.refresh()
     await asyncio.gather(*runs)
     assert len(searches) <= 2 * len(runs)
