@@ -8,7 +8,8 @@ from itertools import pairwise
 
 import pytest
 
-from agentscaler_gate.inbound.nested import MAX_STALL_SECONDS, REJECT_SECONDS, Tracked
+from agentscaler_gate.inbound.extra_runs import Tracked
+from agentscaler_gate.inbound.nested import MAX_STALL_SECONDS, REJECT_SECONDS
 from agentscaler_runtime import RejectReason
 from agentscaler_runtime.run_queue import Admission
 from tests.support.core.queue_world import Pod, Work, arrive, now, play, thinks, tree

@@ -1,7 +1,8 @@
 """The state of one request and its response, while they pass from a client through the gate to the agent and back.
 
-Two classes share this state. The *proxy* (`proxy.py`) classifies the request, and makes a run wait for a worker. The
-*relay* (`relay.py`) then transfers the request *upstream*, which is to this pod's agent or to the gate of another pod.
+Three classes share this state. The *proxy* (`proxy.py`) classifies the request, and the *runner* (`runner.py`) makes a
+run wait for a worker. The *relay* (`relay.py`) then transfers the request *upstream*, which is to this pod's agent or
+to the gate of another pod.
 
 Terms:
 
@@ -34,7 +35,7 @@ _SERVICE_RESTART_FRAME: Final = b"\x88\x02\x03\xf4"
 
 @dataclass(slots=True)
 class Exchange:
-    """One request and its response. The proxy and the relay fill in the fields as the request advances."""
+    """One request and its response. The fields are filled in as the request advances."""
 
     request: web.BaseRequest
     body: RequestBody

@@ -4,24 +4,18 @@ A *parent* is a run that calls its own Service, for example to start a sub-agent
 run, the *child*, which needs a worker of its own. The parent keeps its worker while it waits for the response. If
 parents hold all workers, their children stay in the queue and no run can finish.
 
-Question: do the runs that hold all workers wait for runs in the queue, and if so, for which one?
+Question: is the pod deadlocked, and when should the gate act?
 
-A child looks like any other request, so the gate has to guess from timing. The kernel shows it the agent's outgoing TCP
-connections, here named *calls*, and when each of them last sent and received data. The gate then takes these steps:
+A child looks like any other request, so the gate has to guess from timing. It takes these steps:
 
-1. It suspects a deadlock, here named a *stall*, if runs are queued, the runs that hold the workers are all older than
-   the *stall time*, and the agent's calls have been silent for that time. The stall time is normally at least 20 s.
-2. It starts one queued run above the worker limit, as an *extra run*. It prefers a run that arrived at the moment when
-   the agent sent a call, and otherwise takes the newest. The oldest would often be one more parent. It also keeps a
-   list of the next most likely children, the *candidates*.
-3. If the extra run ends while an older run is still in flight, it has *helped*: it was probably the child of that run.
-   The next candidate then starts at once, without another stall time.
+1. It suspects a deadlock, here named a *stall*, if runs are queued, the runs that hold the workers are all old, and the
+   agent's outgoing connections, its *calls*, have long been silent. Normally, that takes at least 20 s.
+2. It starts the likeliest child above the worker limit, as an *extra run*. `nested_evidence.py` ranks the queued runs,
+   and `extra_runs.py` starts them and bounds their number.
+3. If the extra run ends while an older run is still in flight, it was probably the child of that run, and has helped
+   it. The next likeliest child then starts at once.
 4. If no further extra run is allowed and the stall lasts for 11 minutes, the gate rejects a likely child with 503. Its
    parent then gets a response, and can end.
-
-Invariant: no extra run takes the pod more than `workers.maxExtraRuns` above its limit. The operator sets that number,
-which is lower if memory is short. Nor does an extra run exceed the concurrency at which the agent is known to refuse
-runs.
 
 Example: a pod has 2 workers. Two parents start at 0 s and send their calls at 1 s, so two children enter the queue. At
 21 s both calls have been silent for 20 s, and one child starts as an extra run. It ends at 26 s, before its parent, so
@@ -35,11 +29,10 @@ import math
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
-from typing import Final, cast
+from typing import Final
 
-from prometheus_client import Counter
-
+from agentscaler_gate.inbound import nested_evidence
+from agentscaler_gate.inbound.extra_runs import ExtraRuns, Tracked
 from agentscaler_gate.transport.socket_diag import TcpSocket
 from agentscaler_runtime import RejectReason, Runtime
 from agentscaler_runtime.run_queue import Waiter
@@ -47,7 +40,7 @@ from agentscaler_runtime.run_queue import Waiter
 TICK_SECONDS: Final = 1.0
 """The time between two checks for a stall. It is short compared with every stall time below."""
 MIN_STALL_SECONDS: Final = 20.0
-"""The shortest stall time. The stall time is twice the duration of the longest recent run, but at least this.
+"""The shortest *stall time*, which is how long runs and calls must make no progress before they count as stalled.
 
 A lower value would end a deadlock sooner, but start more needless extra runs in a pod that is merely full.
 """
@@ -55,11 +48,11 @@ MAX_STALL_SECONDS: Final = 120.0
 """The longest stall time, if a queued run arrived at the moment of a call and so is probably a child.
 
 Without this cap, one recent run of an hour would let a deadlock last for two hours. If no queued run arrived at the
-moment of a call, the evidence is weaker, and the cap does not apply. The gate also forgets its candidates if it has not
-used them for this time.
+moment of a call, the evidence is weaker, and the cap does not apply. The gate also forgets the likely children of a
+stall if it has not used them for this time.
 """
 REPEAT_SECONDS: Final = 2.0
-"""The stall time while the gate still has candidates from an earlier stall.
+"""The stall time while the gate still remembers the likely children of an earlier stall.
 
 An extra run can be a parent itself, and stall again. This short time saves a full stall time for each level of nesting.
 It doubles with each run above the limit, so that a wrong guess does not start many extra runs in quick succession.
@@ -72,48 +65,10 @@ REJECT_SECONDS: Final = 660.0
 A long call to a model is silent too, and looks like a stall. The SDKs of most providers end such a call with a timeout
 before this time has passed.
 """
-REFUSED_SECONDS: Final = 1800.0
-"""How long no extra run starts after the agent has refused one. It is long, because each attempt can fail a run."""
-_SILENT_SECONDS: Final = 5.0
-"""A call that has received data within this time is a stream in progress. Heartbeats are usually rarer."""
-_TRANSIT_SECONDS: Final = 0.1
-"""How long a request may take from the agent to this queue. More would also match runs that arrive by coincidence."""
 _UNKNOWN_CALLS_FACTOR: Final = 4
 """How many times longer a stall must last if the gate cannot list the calls, and so has only time as evidence."""
 _RECENT_RUNS: Final = 100
 """The number of run durations that the gate remembers. An unusually long run stops counting after this many others."""
-
-
-@dataclass(eq=False, slots=True)
-class Tracked:
-    """What this module knows about one run. While the run waits, the queue carries it as `Admission.context`."""
-
-    is_socket: bool = False
-    """Whether the run is a WebSocket or a subscription, which holds a worker only while it is active."""
-    is_extra: bool = False
-    """Whether the gate has started the run above the worker limit."""
-    turns: int = 1
-    """The factor by which the gate multiplies the run's timeout.
-
-    It is above 1 for an extra run. An agent with a fixed pool of threads may start that run only after the runs ahead
-    of it. For example, the third run in a pod with 2 workers gets twice the timeout.
-    """
-
-
-@dataclass(frozen=True, slots=True)
-class _Candidates:
-    """The queued runs that could be children of the stalled runs."""
-
-    likeliest_first: list[Waiter]
-    """All queued runs that may start, by how close their arrival was to a call. In a tie, the newest is first."""
-    newer: list[Waiter]
-    """Those that arrived after all stalled runs had started, in the order of the queue.
-
-    A child arrives after its parent has started. In a deadlock, the child of the newest parent is therefore such a run
-    in some pod. A pod without one leaves it to the other pods to end the deadlock.
-    """
-    matching: list[Waiter]
-    """Those of `newer` that arrived within `_TRANSIT_SECONDS` of a call, the newest first."""
 
 
 class NestedRuns:
@@ -131,37 +86,24 @@ class NestedRuns:
         calls: Callable[[], Awaitable[Sequence[TcpSocket] | None]],
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._runtime = runtime
         self._limiter = runtime.limiter
         self._list_calls = calls
         self._clock = clock
         self.accepted_concurrency: Callable[[], float | None] = lambda: None
         """Returns the number of concurrent runs above which the agent refuses runs, if it is known."""
+        self._extra_runs = ExtraRuns(runtime, clock)
         self._started_at: dict[Tracked, float] = {}
         """The runs in flight with their start times, oldest first."""
         self._recent_run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
         """The durations of the latest runs that succeeded without help from an extra run."""
-        self._next_extra_runs: list[Waiter] = []
-        """The candidates of the last stall, in the order in which they may start. Empty once that stall is over."""
-        self._stalled_at = -math.inf
-        """When the gate last responded to a stall with an extra run."""
+        self._likely_children: list[Waiter] = []
+        """The likely children of the last stall, in the order in which they may start. Empty once it is over."""
+        self._acted_at = -math.inf
+        """When a stall last made the gate start an extra run."""
         self._helped_at = -math.inf
         """When an extra run last ended while an older run was in flight."""
-        self._refused_at = -math.inf
-        """When the agent last refused an extra run."""
-        self._extra_sockets = 0
-        """The WebSockets that have started as extra runs since a regular run last ended.
-
-        An idle WebSocket releases its worker, but can become active at any time. It therefore still counts as an extra
-        run.
-        """
         self._state_at_rejection = (0, 0.0)
         """The number of unanswered calls and the start of the newest stalled run, at the last rejection."""
-        self._extra_runs_total = Counter(
-            "agent_extra_runs",
-            "Runs that were started above the limit, because the runs in flight seemed to wait for them.",
-            registry=runtime.metrics.registry,
-        )
         runtime.metrics.rejected.labels(RejectReason.DEADLOCK.value)  # exports the series with the value 0
 
     def started(self, run: Tracked) -> None:
@@ -175,13 +117,10 @@ class NestedRuns:
         """
         now = self._clock()
         started_at = self._started_at.pop(run)
-        if not run.is_extra:
-            self._extra_sockets = 0
-        elif refused:
-            self._refused_at = now
+        self._extra_runs.run_ended(run, now, refused=refused)
 
         # A child ends before its parent. An extra run that ends before an older run was therefore probably a child.
-        has_helped = run.is_extra and bool(self._next_extra_runs) and self._has_run_older_than(started_at)
+        has_helped = run.is_extra and bool(self._likely_children) and self._has_run_older_than(started_at)
         if has_helped:
             self._helped_at = now
             if succeeded:
@@ -192,8 +131,8 @@ class NestedRuns:
         # duration would lengthen the stall time, and its end does not show that the stall was harmless.
         ended_without_help = self._helped_at < started_at
         if ended_without_help:
-            if started_at < self._stalled_at:
-                self._next_extra_runs = []  # a run from before the stall has ended by itself, so it was no deadlock
+            if started_at < self._acted_at:
+                self._likely_children = []  # a run from before the stall has ended by itself, so it was no deadlock
             if succeeded:
                 self._recent_run_seconds.append(now - started_at)
 
@@ -202,23 +141,25 @@ class NestedRuns:
         return oldest_started_at < started_at
 
     def _replace_ending_extra_run(self) -> None:
-        """Start the next candidate in place of an extra run that is ending.
+        """Start the next likely child in place of an extra run that is ending.
 
         Do nothing if another extra run is in flight. That run may be a parent too, and its child would need the room.
         """
-        other_runs = self._limiter.running - 1
-        if other_runs <= self._limiter.limit and self._has_room_for_extra_run(other_runs):
-            self._start_next_extra_run()
+        other_runs = self._limiter.running - 1  # the ending run has not released its worker yet
+        has_other_extra_run = other_runs > self._limiter.limit
+        if not has_other_extra_run and self._has_room_for_extra_run(other_runs):
+            self._start_likeliest_child()
 
     async def watch(self) -> None:
         """Check for a stall until canceled."""
         while True:
             await asyncio.sleep(TICK_SECONDS)
-            last_used_at = max(self._stalled_at, self._helped_at)
+            # After a quiet time, the last stall is over. The next one must again last for a full stall time.
+            last_used_at = max(self._acted_at, self._helped_at)
             if self._clock() > last_used_at + MAX_STALL_SECONDS:
-                self._next_extra_runs = []
+                self._likely_children = []
             if self._limiter.waiting and self._starts_of_stalled_runs():
-                self._respond_to_stall(await self._list_calls())
+                self._act_on_stall(await self._list_calls())
 
     def _starts_of_stalled_runs(self) -> list[float]:
         """Return the start times of the runs that block the queue, oldest first, if all are older than the stall time.
@@ -226,7 +167,7 @@ class NestedRuns:
         Return an empty list if one of them is younger, or if they do not fill the workers.
         """
         limiter = self._limiter
-        blocking_runs = max(limiter.limit, limiter.running)
+        blocking_runs = max(limiter.limit, limiter.running)  # all workers, and any runs above the limit
         # A fair queue can keep the last worker from a client with many queued runs, so that other clients can use it.
         # That client's children cannot get this worker, so its parents are deadlocked although they hold one worker
         # fewer than the limit. The runs of other clients on the last worker must not count as progress.
@@ -238,13 +179,14 @@ class NestedRuns:
 
     def _stall_seconds(self, maximum: float = MAX_STALL_SECONDS) -> float:
         """Return how long runs and calls must make no progress to count as stalled."""
-        if self._next_extra_runs:
+        if self._likely_children:
             runs_above_limit = max(self._limiter.running - self._limiter.limit, 0)
             return REPEAT_SECONDS * 2.0 ** min(runs_above_limit, _MAX_DOUBLINGS)
+        # A run that takes twice as long as any recent one is unlikely to be merely slow.
         longest_run_seconds = max(self._recent_run_seconds, default=0.0)
         return min(max(MIN_STALL_SECONDS, 2 * longest_run_seconds), maximum)
 
-    def _respond_to_stall(self, calls: Sequence[TcpSocket] | None) -> None:
+    def _act_on_stall(self, calls: Sequence[TcpSocket] | None) -> None:
         """Start an extra run or reject a child, if the agent's calls confirm the stall.
 
         Old runs alone prove no deadlock, because they may just be slow. A parent also has a silent call. The gate
@@ -265,81 +207,55 @@ class NestedRuns:
         stall_seconds = self._stall_seconds()
         uncapped_stall_seconds = self._stall_seconds(maximum=math.inf)
         newest_start = starts[-1]
-        silent_calls = _silent_calls(calls or (), stall_seconds, oldest_run_seconds=now - starts[0])
+        silent_calls = nested_evidence.silent_calls(calls or (), stall_seconds, oldest_run_seconds=now - starts[0])
 
         # Two parents can share one connection, or one can wait for a free connection. Fewer silent calls than runs
-        # therefore only delay the response, and do not rule out a deadlock.
-        weight = 1 / _UNKNOWN_CALLS_FACTOR if calls is None else min(len(silent_calls) / len(starts), 1)
-        # The stall began when the newest of these runs started. It begins again whenever the gate responds to it.
-        weighted_seconds = (now - max(newest_start, self._stalled_at)) * weight
+        # therefore only delay the gate's action, and do not rule out a deadlock.
+        silent_share = min(len(silent_calls) / len(starts), 1)
+        weight = 1 / _UNKNOWN_CALLS_FACTOR if calls is None else silent_share
+        # The stall began when the newest of these runs started. It begins again whenever the gate acts on it.
+        weighted_seconds = (now - max(newest_start, self._acted_at)) * weight
 
-        candidates = self._rank_candidates([now - call.sent_seconds_ago for call in calls or ()], newest_start)
+        calls_sent_at = [now - call.sent_seconds_ago for call in calls or ()]
+        ranking = nested_evidence.rank(filter(self._may_start, self._limiter.queue), calls_sent_at, newest_start)
         if self._has_room_for_extra_run(self._limiter.running):
             # A run that arrived at the moment of a call is good evidence, so `MAX_STALL_SECONDS` caps the wait.
-            required_seconds = stall_seconds if candidates.matching else uncapped_stall_seconds
-            if candidates.newer and weighted_seconds >= required_seconds:
-                self._stalled_at = now
-                first = candidates.matching[0] if candidates.matching else candidates.newer[-1]
-                # Each stalled run may have a child, so keep that many candidates for the time after `first`.
-                self._next_extra_runs = [first, *candidates.likeliest_first[: len(starts)]]
-                self._start_next_extra_run()
+            required_seconds = stall_seconds if ranking.arrived_with_call else uncapped_stall_seconds
+            if (first := ranking.likeliest_child) is not None and weighted_seconds >= required_seconds:
+                self._acted_at = now
+                # Each stalled run may have a child, so keep that many more for the time after `first`.
+                self._likely_children = [first, *ranking.likeliest_first[: len(starts)]]
+                self._start_likeliest_child()
         elif weighted_seconds >= max(REJECT_SECONDS, uncapped_stall_seconds):
             # No extra run is allowed, and the stall has lasted very long. Only a rejection can end it.
-            unanswered_sent_at = [now - call.sent_seconds_ago for call in silent_calls if _awaits_response(call)]
-            self._reject_a_child(candidates.matching, unanswered_sent_at, newest_start)
+            unanswered_sent_at = [
+                now - call.sent_seconds_ago for call in silent_calls if nested_evidence.awaits_response(call)
+            ]
+            self._reject_a_child(ranking, unanswered_sent_at, newest_start)
 
-    def _rank_candidates(self, calls_sent_at: Sequence[float], newest_start: float) -> _Candidates:
-        """Compare the arrival of each queued run with the times of the calls, and with the newest stalled run."""
-        seconds_from_call = {
-            waiter: _seconds_from_nearest_call(waiter, calls_sent_at)
-            for waiter in self._limiter.queue
-            if self._may_start(waiter)
-        }
-        likeliest_first = sorted(
-            seconds_from_call, key=lambda waiter: (max(seconds_from_call[waiter], _TRANSIT_SECONDS), -waiter.arrived_at)
-        )
-        newer = [waiter for waiter in seconds_from_call if waiter.arrived_at >= newest_start]
-        matching = [
-            waiter
-            for waiter in likeliest_first
-            if waiter.arrived_at >= newest_start and seconds_from_call[waiter] <= _TRANSIT_SECONDS
-        ]
-        return _Candidates(likeliest_first, newer, matching)
-
-    def _reject_a_child(self, matching: list[Waiter], unanswered_sent_at: list[float], newest_start: float) -> None:
+    def _reject_a_child(
+        self, ranking: nested_evidence.Ranking, unanswered_sent_at: list[float], newest_start: float
+    ) -> None:
         """Reject one queued run that arrived together with an unanswered call, so that its parent stops waiting."""
-        children = [
-            waiter for waiter in matching if _seconds_from_nearest_call(waiter, unanswered_sent_at) <= _TRANSIT_SECONDS
-        ]
-        # Each child has a call of its own. If more runs match than there are calls, they are probably a burst from an
-        # outside client that arrived at that moment by chance, and none is rejected.
-        are_plausible = 0 < len(children) <= len(unanswered_sent_at)
+        child = ranking.child_of_unanswered_call(unanswered_sent_at)
         # Rejecting a real child answers its parent's call or ends the parent, and either changes this state. If the
         # state is the same as at the last rejection, that guess was wrong, so the gate does not fail another run.
         state = (len(unanswered_sent_at), newest_start)
-        if are_plausible and state != self._state_at_rejection:
+        if child is not None and state != self._state_at_rejection:
             self._state_at_rejection = state
-            self._limiter.refuse(children[0], RejectReason.DEADLOCK, TICK_SECONDS)
+            self._limiter.refuse(child, RejectReason.DEADLOCK, TICK_SECONDS)
 
     def _has_room_for_extra_run(self, runs_in_flight: int) -> bool:
-        configured_bound = self._limiter.limit + self._runtime.settings.workers.max_extra_runs
-        bound = min(configured_bound, self.accepted_concurrency() or math.inf)
-        is_below_bound = runs_in_flight + self._extra_sockets < bound
-        return is_below_bound and self._clock() >= self._refused_at + REFUSED_SECONDS
+        return self._extra_runs.has_room(runs_in_flight, self.accepted_concurrency())
 
     def _may_start(self, waiter: Waiter) -> bool:
         """Return whether a run is still queued, and is not being kept there because its model provider is failing."""
         return not waiter.turn.done() and not self._limiter.holds(waiter.admission.route)
 
-    def _start_next_extra_run(self) -> None:
-        waiter = next(filter(self._may_start, self._next_extra_runs), None)
+    def _start_likeliest_child(self) -> None:
+        waiter = next(filter(self._may_start, self._likely_children), None)
         if waiter is None:
             return
-        run = cast("Tracked", waiter.admission.context)
-        run.is_extra = True
-        run.turns = 1 + self._limiter.running // self._limiter.limit
-        self._extra_sockets += run.is_socket
-        self._extra_runs_total.inc()
         # When a regular worker becomes free, either the extra run takes it over, or the oldest queued run gets it.
         # Normally the extra run keeps its place in the order of arrival (`in_turn`), so that a wrong guess delays no
         # older run. But if an extra run has helped a parent that is still in flight, the deadlock was real. The extra
@@ -347,25 +263,4 @@ class NestedRuns:
         has_helped_parent = any(
             not other.is_extra and started_at <= self._helped_at for other, started_at in self._started_at.items()
         )
-        self._limiter.start_early(waiter, in_turn=not has_helped_parent)
-
-
-def _seconds_from_nearest_call(waiter: Waiter, calls_sent_at: Sequence[float]) -> float:
-    return min((abs(waiter.arrived_at - sent_at) for sent_at in calls_sent_at), default=math.inf)
-
-
-def _silent_calls(calls: Sequence[TcpSocket], stall_seconds: float, *, oldest_run_seconds: float) -> list[TcpSocket]:
-    """Return the silent calls that a stalled run can have sent. Older ones are idle connections of earlier runs."""
-    max_age_seconds = oldest_run_seconds + 1  # with a margin of one second
-    return [call for call in calls if _is_silent(call, stall_seconds) and call.sent_seconds_ago <= max_age_seconds]
-
-
-def _is_silent(call: TcpSocket, stall_seconds: float) -> bool:
-    """Return whether a call has sent nothing during the stall time, and is not receiving a stream."""
-    received_seconds_ago = math.inf if call.received_seconds_ago is None else call.received_seconds_ago
-    return call.sent_seconds_ago >= stall_seconds and received_seconds_ago >= min(stall_seconds, _SILENT_SECONDS)
-
-
-def _awaits_response(call: TcpSocket) -> bool:
-    """Return whether a call has received nothing since it last sent data."""
-    return call.received_seconds_ago is None or call.received_seconds_ago > call.sent_seconds_ago
+        self._extra_runs.start(waiter, in_turn=not has_helped_parent)

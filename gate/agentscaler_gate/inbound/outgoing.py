@@ -36,6 +36,7 @@ def outgoing(agent_port: int | None, egress_port: int | None) -> list[TcpSocket]
     if not listeners:  # the gate itself listens, so the kernel does not offer the list
         return None
     listening_ports = {listener.local_port for listener in listeners}
+    # A mesh's proxy is known by the user ID of its listener. A listener with the gate's own ID is not such a proxy.
     mesh_uids = {listener.uid for listener in listeners if listener.local_port in _MESH_PORTS} - {os.geteuid()}
     gate_inodes = _sockets_of_process(os.getpid())
     agent_inodes = _sockets_of_server({listener.inode for listener in listeners if listener.local_port == agent_port})
@@ -60,10 +61,11 @@ def _sockets_of_server(listener_inodes: set[int]) -> set[int]:
     """
     parent_by_pid = dict(_processes_with_parents())
     inodes_by_pid = {pid: _sockets_of_process(pid) for pid in parent_by_pid}
-    family = {pid for pid, inodes in inodes_by_pid.items() if inodes & listener_inodes}
-    while children := {pid for pid, parent in parent_by_pid.items() if parent in family} - family:
-        family |= children
-    return {inode for pid in family for inode in inodes_by_pid[pid]}
+    server_pids = {pid for pid, inodes in inodes_by_pid.items() if inodes & listener_inodes}
+    # Each iteration adds one generation of descendants.
+    while children := {pid for pid, parent in parent_by_pid.items() if parent in server_pids} - server_pids:
+        server_pids |= children
+    return {inode for pid in server_pids for inode in inodes_by_pid[pid]}
 
 
 def _processes_with_parents() -> Iterator[tuple[int, int]]:

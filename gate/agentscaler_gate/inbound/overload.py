@@ -18,8 +18,9 @@ from collections.abc import Callable, Iterable
 from prometheus_client.metrics_core import GaugeMetricFamily, Metric
 from prometheus_client.registry import Collector
 
+from agentscaler_gate.inbound.limit_search import Ticket
 from agentscaler_gate.inbound.probes import Probes
-from agentscaler_gate.inbound.refusals import Refusals, Ticket
+from agentscaler_gate.inbound.refusals import Refusals
 from agentscaler_gate.transport.http import REFUSAL_STATUSES
 from agentscaler_gate.work.tracker import Work
 from agentscaler_runtime import Runtime

@@ -38,6 +38,8 @@ from agentscaler_runtime import Runtime
 
 _IDEMPOTENT_METHODS: Final = ("GET", "HEAD", "DELETE")
 """The methods with which clients poll or cancel a job. The gate can safely send them to a second pod."""
+_RETRY_AFTER_SECONDS: Final = 1
+"""The `Retry-After` if a peer has restarted. The request did not run, so the client can soon repeat it."""
 
 
 class JobElsewhereError(Exception):
@@ -136,7 +138,8 @@ class PeerRelay(Relay):
         self._peer = peer
         self._forwarded = forwarded
         self._rebalance = rebalance
-        self._on_response = group.offers.sent(peer) if forwarded.ticket else None
+        self._has_reserved_worker = bool(forwarded.ticket)
+        self._on_response = group.offers.sent(peer) if self._has_reserved_worker else None
         """Tells the record of the peer's health that the run is no longer unanswered. It is called only once."""
 
     async def transfer(self, exchange: Exchange) -> web.StreamResponse:
@@ -149,16 +152,17 @@ class PeerRelay(Relay):
         try:
             result = await super().transfer(exchange)
         except RefusedError:  # the peer no longer knows this gate's key
-            result = refusal(503, "The request was not started because the pod that it was sent to has restarted.", 1)
+            message = "The request was not started because the pod that it was sent to has restarted."
+            result = refusal(503, message, _RETRY_AFTER_SECONDS)
         finally:
             status = exchange.final_status(result)
             self._end_wait_for_response(status)
-            if self._forwarded.ticket and status is not None:
+            if self._has_reserved_worker and status is not None:
                 self._group.ran_at(self._peer, status)
         return result
 
     def _end_wait_for_response(self, status: int | None) -> None:
-        """End the wait for the response to an offered run. The status is None if its client left."""
+        """End the wait for the response to a run with a reserved worker. The status is None if its client left."""
         if (on_response := self._on_response) is not None:
             self._on_response = None
             on_response(status)

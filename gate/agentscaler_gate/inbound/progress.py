@@ -4,8 +4,8 @@ Question: would stopping the agent now lose something that this request has star
 
 The worker limiter knows only the runs that hold a worker. A drain must also wait for downloads, for streams that still
 deliver results, and for jobs that continue after their response. It must not wait for an idle stream, which can stay
-open for ever. This module tells these apart by the conventions of MCP, A2A, LangGraph, Gradio and Socket.IO, and
-reports its findings to `work.tracker.Work`.
+open for ever. This module tells these apart with the help of `conventions.py`, which describes the agent protocols
+and frameworks, and reports its findings to `work.tracker.Work`.
 
 Terms:
 
@@ -23,10 +23,10 @@ returns 1 until 25 s, which is `QUIET_SECONDS` later, and then 0. From then on, 
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
+from agentscaler_gate.inbound import conventions
 from agentscaler_gate.protocols import jobs
 from agentscaler_gate.protocols.events import Event, Events, is_heartbeat
 from agentscaler_gate.protocols.sse_sessions import SseSession, response_in, session_key
@@ -35,30 +35,8 @@ from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.outcome import Outcome
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
-_EVENT_STREAM_TYPE: Final = "text/event-stream"
-"""The media type of server-sent events (SSE), the only stream format whose events the gate parses."""
-_OTHER_STREAM_TYPES: Final = re.compile(
-    r"application/(x-)?(ndjson|jsonl|json-seq|stream\+json)|multipart/x-mixed-replace"
-)
-"""The other media types of responses that can stay open while nothing happens."""
-_GRADIO_JOB_PATH: Final = re.compile(r"(/queue/join|/gradio_api/call/(v2/)?[^/]+)/?\Z")
-"""The paths on which Gradio accepts a job. The client then opens a stream for the result."""
 _GRADIO_STREAM_FOLLOWS_SECONDS: Final = 5.0
 """How long an accepted Gradio job counts as work by itself. It only has to last until the client opens the stream."""
-_JOB_STREAM_PATH: Final = re.compile(r"(/queue/data|/gradio_api/call/.+/[^/]+|/threads/[^/]+/runs/[^/]+/stream)\Z")
-"""The streams that Gradio and LangGraph end together with the job. They are work even while they are silent."""
-_LANGGRAPH_RESULT_PATH: Final = re.compile(r"/threads/[^/]+/runs/([^/]+)/(join|stream)\Z")
-"""The paths on which a client waits for a background run of LangGraph. The first group is the run's ID."""
-_LANGGRAPH_RUN_PATH: Final = re.compile(r"/runs/(stream|wait)\Z")
-"""The paths of LangGraph runs, which continue if their client disconnects."""
-_MCP_VERSION_THAT_CANCELS_ON_CLOSE: Final = "2026-07-28"
-"""From this version of MCP on, a client cancels its request by closing the response. Versions compare as text."""
-_A2A_STREAM_PATH: Final = re.compile(r"(/message:stream|/tasks/[^/]+:subscribe)\Z")
-"""The paths of A2A's REST interface that stream the updates of a task."""
-_A2A_STREAM_METHODS: Final = frozenset(
-    {"message/stream", "tasks/resubscribe", "SendStreamingMessage", "SubscribeToTask"}
-)
-"""The JSON-RPC methods of A2A that stream the updates of a task."""
 
 
 class _StreamedSession(NamedTuple):
@@ -108,6 +86,8 @@ class Progress:
         self._is_from_local_agent = True
         self._is_stream = self._path.endswith("/socket.io/")
         """Whether the response can stay open while nothing happens. That includes the long polls of Socket.IO."""
+        self._is_a2a = False
+        """Whether the stream carries the updates of an A2A task."""
         self._last_event_at = -math.inf
         """When the stream last carried more than a heartbeat."""
         self._awaits_result = False
@@ -135,6 +115,7 @@ class Progress:
     def pending(self) -> int:
         """Return the number of results that the client is waiting for. A drain waits until this is 0.
 
+        Only the stream of an MCP session can wait for more than one, so most branches return a boolean as 0 or 1.
         A run that holds a worker counts as 0, because the drain already waits for all workers.
         """
         now = self._work.clock()
@@ -167,8 +148,9 @@ class Progress:
 
     def sending(self, method: str, body_bytes: int | None, mcp_version: str = "") -> None:
         """Record that the request is about to go to this pod's agent. `body_bytes` is None if the size is unknown."""
-        self._disconnect_cancels_run = mcp_version >= _MCP_VERSION_THAT_CANCELS_ON_CLOSE
+        self._disconnect_cancels_run = mcp_version >= conventions.MCP_VERSION_THAT_CANCELS_ON_CLOSE
         self._sent_at = self._work.clock()
+        # `polling.of` returns None unless the request belongs to a Socket.IO session that uses long polling.
         if method == "GET":
             self._polled_session = self._work.polling.of(self._target)
         elif method == "POST" and (polling_session := self._work.polling.of(self._target)) is not None:
@@ -177,6 +159,7 @@ class Progress:
             polling_session.client_sent(HEARTBEAT_BYTES + 1 if body_bytes is None else body_bytes)
         if self._is_run:
             self._work.run_started(self)
+        # The stream of an MCP session over HTTP+SSE is work until it has carried the results for these messages.
         if self._messages and (session := self._sse_sessions.get(session_key(self._target))) is not None:
             self._posted_session = session
             for message in self._messages:
@@ -195,15 +178,18 @@ class Progress:
             self._work.polling.forget(self._target)
         media_type = headers.get("Content-Type", "").partition(";")[0].strip().lower()
         is_uncompressed = "Content-Encoding" not in headers
-        if media_type == _EVENT_STREAM_TYPE or _OTHER_STREAM_TYPES.fullmatch(media_type):
-            self._stream_began(can_parse_events=media_type == _EVENT_STREAM_TYPE and is_uncompressed)
+        if media_type == conventions.EVENT_STREAM_TYPE or conventions.OTHER_STREAM_TYPES.fullmatch(media_type):
+            self._stream_began(can_parse_events=media_type == conventions.EVENT_STREAM_TYPE and is_uncompressed)
         elif media_type.endswith("json") and is_uncompressed and status < 300:
-            self._json_body = bytearray()
+            self._json_body = bytearray()  # it may name a job, which `completed` finds out
 
     def _stream_began(self, *, can_parse_events: bool) -> None:
         self._is_stream = True
+        self._is_a2a = conventions.is_a2a_stream(self._path, self._messages)
         is_json_rpc_call = self._is_run and bool(self._messages)
-        self._awaits_result = is_json_rpc_call or self._is_a2a or _JOB_STREAM_PATH.search(self._path) is not None
+        self._awaits_result = (
+            is_json_rpc_call or self._is_a2a or conventions.JOB_STREAM_PATH.search(self._path) is not None
+        )
         # The events of an ordinary run reveal nothing, and there can be thousands of them.
         is_ordinary_run = self._is_run and not self._awaits_result
         if can_parse_events and not is_ordinary_run:
@@ -214,14 +200,14 @@ class Progress:
         if self.outcome is not None:
             self.outcome.feed(chunk)
         if self._polled_session is not None:
-            self._polled_bytes += len(chunk)
+            self._polled_bytes += len(chunk)  # only its size distinguishes a message from a heartbeat
         elif self._event_parser is not None:
             self._event_parser.feed(chunk)
         elif self._json_body is not None:
             self._json_body += chunk
             if len(self._json_body) > jobs.MAX_BYTES:
-                self._json_body = None
-        elif self._is_stream and not self._is_run and not is_heartbeat(chunk):
+                self._json_body = None  # too large to be the description of a job
+        elif self._is_stream and not self._is_run and not is_heartbeat(chunk):  # a stream that the gate cannot parse
             self._last_event_at = self._work.clock()
 
     def _on_event(self, event: Event) -> None:
@@ -236,7 +222,7 @@ class Progress:
         elif self._is_a2a:  # the latest state of the task says whether more is to come
             if (is_unfinished := jobs.task_is_unfinished(event.data)) is not None:
                 self._awaits_result = is_unfinished
-        elif self._is_run:
+        elif self._is_run:  # a JSON-RPC call is complete with its response, even if the stream stays open
             if self._awaits_result and response_in(event) is not None:
                 self._awaits_result = False
         elif not event.is_heartbeat:  # a stream of an unknown protocol
@@ -257,13 +243,13 @@ class Progress:
         named_jobs = self._jobs_in_events if self._json_body is None else jobs.jobs_in(bytes(self._json_body))
         self._report_jobs(named_jobs)
         if not 200 <= self._status < 300 or self._sent_at is None:
-            return
+            return  # only a successful response of this pod's agent says more about its work
         if self._polled_session is not None:
             self._polled_session.agent_sent(self._polled_bytes)
         if self._is_run:
             self._report_response_to_run(named_jobs, self._sent_at)
-        elif result_path := _LANGGRAPH_RESULT_PATH.search(self._path):
-            self._work.finished(result_path[1])
+        elif result_path := conventions.LANGGRAPH_RESULT_PATH.search(self._path):
+            self._work.finished(result_path[1])  # the client has waited for this job, so it has ended
 
     def _report_jobs(self, named_jobs: list[jobs.Job]) -> None:
         """Report the jobs that the response names. Only a run starts a job. Other requests poll an existing one."""
@@ -271,7 +257,7 @@ class Progress:
             if not job.unfinished:
                 self._work.finished(job.id)
             elif self._is_run:
-                self._work.assume(job.id)
+                self._work.assume(job.id)  # it counts as work until a response reports its end, or some time has passed
             else:
                 self._work.still_running(job.id)
 
@@ -279,9 +265,10 @@ class Progress:
         """Report whether the work of a run has ended with its 2xx response, or continues in the background."""
         if any(job.unfinished for job in named_jobs) or self._posted_session is not None:
             self._work.responded_early()  # the job or the session already counts as work
-        elif _GRADIO_JOB_PATH.search(self._path):
+        elif conventions.GRADIO_JOB_PATH.search(self._path):
             self._work.responded_early()
-            self._work.assume(_GRADIO_JOB_PATH, _GRADIO_STREAM_FOLLOWS_SECONDS)  # all Gradio jobs share one key
+            shared_job_id = conventions.GRADIO_JOB_PATH  # any fixed key will do, as each job only renews the short wait
+            self._work.assume(shared_job_id, _GRADIO_STREAM_FOLLOWS_SECONDS)
         elif self._status == 202:
             self._work.responded_early()
             self._work.assume(object())  # a job without a known ID, which can only expire
@@ -295,12 +282,13 @@ class Progress:
         as abandoned, and a drain waits for it for some time. If the client leaves an ordinary stream of tokens, the
         agent stops, and the run counts as completed.
         """
+        # Only a run that has reached the agent can leave work behind. A disconnect is the normal end of a WebSocket.
         if not self._is_run or self._sent_at is None or self._socket_activity is not None:
             return
         has_responded = bool(self._status)
         # A server stops an ordinary stream when it can no longer write to it. But A2A, LangGraph and older versions of
         # MCP continue a run without its client.
-        may_continue = self._awaits_result or _LANGGRAPH_RUN_PATH.search(self._path) is not None
+        may_continue = self._awaits_result or conventions.LANGGRAPH_RUN_PATH.search(self._path) is not None
         left_before_result = not has_responded or (may_continue and self._final_status() < 400)
         if not left_before_result:
             self.completed()  # many clients close a stream at its last event
@@ -319,6 +307,7 @@ class Progress:
             for message in self._messages:
                 self._posted_session.refused(message)
         streamed = self._streamed_session
+        # A newer stream may have replaced this one under the same key, and must keep its entry.
         if streamed is not None and self._sse_sessions.get(streamed.key) is streamed.session:
             del self._sse_sessions[streamed.key]
         # Both are reference cycles, which would keep the request in memory until the garbage collector runs.
@@ -328,9 +317,3 @@ class Progress:
     def _final_status(self) -> int:
         """Return the status code, or the one that stands for a failure in the body. It is 0 without a response."""
         return self._status if self.outcome is None else self.outcome.conclude()
-
-    @property
-    def _is_a2a(self) -> bool:
-        """Whether the request asks for the updates of an A2A task."""
-        has_a2a_method = any(message.method in _A2A_STREAM_METHODS for message in self._messages)
-        return has_a2a_method or _A2A_STREAM_PATH.search(self._path) is not None

@@ -24,13 +24,14 @@ from __future__ import annotations
 import time
 from contextlib import nullcontext, suppress
 from functools import partial
-from typing import cast
+from typing import Final, cast
 
 from aiohttp import web
 
 from agentscaler_gate.inbound.exchange import Exchange
 from agentscaler_gate.inbound.peer_relays import JobElsewhereError, MemberRelay, PeerRelay
-from agentscaler_gate.inbound.proxy import InboundProxy, rejection
+from agentscaler_gate.inbound.proxy import InboundProxy
+from agentscaler_gate.inbound.runner import close_if_draining, rejection
 from agentscaler_gate.peers import protocol
 from agentscaler_gate.peers.group import Group
 from agentscaler_gate.peers.link import NotSentError
@@ -46,6 +47,11 @@ from agentscaler_runtime import RejectedError, RejectReason, Runtime
 from agentscaler_runtime.limiter import HandedOverError
 from agentscaler_runtime.run_queue import Admission
 
+_RETRY_SILENT_POD_SECONDS: Final = 5
+"""The `Retry-After` if the one pod that can serve a request is not responding. That pod needs time to recover."""
+_RETRY_ELSEWHERE_SECONDS: Final = 1
+"""The `Retry-After` if this pod is draining. Another pod can take the retry at once."""
+
 
 class SharingProxy:
     """Wraps the proxy of one pod. It answers peers, routes sessions, and hands runs over."""
@@ -55,14 +61,15 @@ class SharingProxy:
         self._runtime = runtime
         self._sessions = sessions
         self._group = group
-        self._client_relay = MemberRelay(runtime, agent, sessions, group, from_peer=False)
-        self._peer_request_relay = MemberRelay(runtime, agent, sessions, group, from_peer=True)
-        self._new_peer_relay = partial(PeerRelay, runtime, agent, sessions, group)
+        self._relay_for_clients = MemberRelay(runtime, agent, sessions, group, from_peer=False)
+        self._relay_for_peers = MemberRelay(runtime, agent, sessions, group, from_peer=True)
+        """Both relays lead to this pod's agent. They differ in who has sent the request."""
+        self._new_relay_to_peer = partial(PeerRelay, runtime, agent, sessions, group)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
         """Forward a request to the agent or to a peer, or reject it."""
         if (reply := await self._group.endpoint.intercept(request)) is not None:  # a message for the gate itself
-            return self._local.close_if_draining(reply)
+            return close_if_draining(self._runtime, reply)
         is_from_peer = protocol.KEY in request.headers
         if not is_from_peer:
             return await self._local.receive(request, self._route_client_request)
@@ -78,6 +85,7 @@ class SharingProxy:
         messages = exchange.messages
         request = exchange.request
         if exchange.session is None:
+            # Look for signs that the agent keeps state in its pod without a session. Its runs then may not move.
             self._group.affinity.note_request(request.headers, request.raw_path, exchange.body.prefix)
         try:
             while peer := await self._group.destination(exchange.session, messages):
@@ -87,26 +95,25 @@ class SharingProxy:
                     return await self._forward(exchange, peer, Forwarded(time.monotonic() - arrived_at))
                 exchange.progress.classified(messages, is_run=exchange.is_run)  # the request may stay here after all
         except OwnerSilentError:
-            return refusal(
-                503, "The request was not forwarded because a pod that may own its session is not responding.", 5
-            )
+            message = "The request was not forwarded because a pod that may own its session is not responding."
+            return refusal(503, message, _RETRY_SILENT_POD_SECONDS)
         return await self._serve_after_routing(None, exchange)
 
     async def _serve_after_routing(self, forwarded: Forwarded | None, exchange: Exchange) -> web.StreamResponse:
         """Serve a request whose session, if any, is in this pod. `forwarded` is None unless a peer has sent it."""
         with self._sessions.serving(exchange.session):
             if not exchange.is_run:
-                relay = self._client_relay if forwarded is None else self._peer_request_relay
+                relay = self._relay_for_clients if forwarded is None else self._relay_for_peers
                 return await self._pass_at_once(exchange, relay)
             if exchange.session is not None and self._group.obligations.refuses_sessions:
                 # This pod drains, and the time for its sessions is up. Peers would keep sending it the runs of those
                 # sessions, so the drain would never end unless it rejects them.
                 self._runtime.metrics.rejected.labels(RejectReason.DRAINING.value).inc()
-                return rejection(RejectedError(RejectReason.DRAINING, 1))
+                return rejection(RejectedError(RejectReason.DRAINING, _RETRY_ELSEWHERE_SECONDS))
             if forwarded is None:
                 return await self._run_here_or_at_peer(exchange)
             with self._group.obligations.local_run():
-                return await self._local.run(exchange, self._peer_request_relay, self._group.receive_run(forwarded))
+                return await self._local.runner.run(exchange, self._relay_for_peers, self._group.receive_run(forwarded))
 
     async def _pass_at_once(self, exchange: Exchange, relay: MemberRelay) -> web.StreamResponse:
         """Forward a request that is not a run to the agent, and then to a peer if it names that peer's job."""
@@ -116,9 +123,10 @@ class SharingProxy:
                 return await self._local.pass_at_once(exchange, relay)
         except JobElsewhereError as found:
             try:
-                return await self._forward(exchange, found.peer, Forwarded(0.0))
+                return await self._forward(exchange, found.peer, Forwarded(waited_seconds=0.0))
             except NotSentError:
-                return refusal(503, "The request was not forwarded because its job's pod is not responding.", 5)
+                message = "The request was not forwarded because its job's pod is not responding."
+                return refusal(503, message, _RETRY_SILENT_POD_SECONDS)
 
     async def _run_here_or_at_peer(self, exchange: Exchange) -> web.StreamResponse:
         """Execute a run in this pod, or at a peer that reserves a worker when the run arrives or while it waits.
@@ -155,11 +163,12 @@ class SharingProxy:
             if may_move_early and group.early_offers.hold_worker(exchange.client):
                 grant = await group.early_offers.search(exchange.client, exchange.route)
                 waited_seconds = time.monotonic() - arrived_at
-                admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, reserved=grant is None)
+                keeps_local_worker = grant is None
+                admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, reserved=keeps_local_worker)
             while True:
                 if grant is None:
                     with suppress(HandedOverError), group.obligations.local_run():
-                        return await self._local.run(exchange, self._client_relay, admission)
+                        return await self._local.runner.run(exchange, self._relay_for_clients, admission)
                 assert grant is not None  # from the early search, or from `remember_grant`
                 with suppress(NotSentError):
                     forwarded = Forwarded(time.monotonic() - arrived_at, grant.ticket)
@@ -188,10 +197,12 @@ class SharingProxy:
         group = self._group
         arrived_at = time.monotonic() - forwarded.waited_seconds
         sent = True
+        # A drain of this pod waits for a forwarded run, whose response still passes through this gate. A connection
+        # that can idle might keep it waiting for ever.
         drain_must_wait = exchange.is_run and not exchange.can_idle
         try:
             with group.obligations.forwarded_run() if drain_must_wait else nullcontext():
-                relay = self._new_peer_relay(peer=peer, forwarded=forwarded, rebalance=rebalance)
+                relay = self._new_relay_to_peer(peer=peer, forwarded=forwarded, rebalance=rebalance)
                 result = await relay.transfer(exchange)
         except NotSentError:
             sent = False
@@ -204,4 +215,4 @@ class SharingProxy:
         is_own_error = isinstance(result, web.Response)  # a response of the peer is streamed, and has another class
         if exchange.is_run and is_own_error:  # no peer has counted this run
             self._runtime.metrics.count_run("error", time.monotonic() - arrived_at)
-        return self._local.close_if_draining(result)
+        return close_if_draining(self._runtime, result)

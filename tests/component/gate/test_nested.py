@@ -14,7 +14,7 @@ from aiohttp import ClientSession, TCPConnector, web
 from yarl import URL
 
 from agentscaler_gate.inbound.nested import NestedRuns
-from agentscaler_gate.inbound.proxy import InboundProxy
+from agentscaler_gate.inbound.runner import Runner
 from agentscaler_gate.serve import Options, serve
 from agentscaler_gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
@@ -127,7 +127,7 @@ async def test_an_extra_run_that_the_agent_refuses_is_not_sent_again(tmp_path, m
 
 
 async def test_the_timeout_of_an_extra_run_includes_its_wait_for_the_run_ahead(tmp_path, monkeypatch) -> None:
-    limiters, skipped_seconds, timeouts, transfer = [], 0.0, [], InboundProxy._transfer_with_timeout
+    limiters, skipped_seconds, timeouts, transfer = [], 0.0, [], Runner._transfer_with_timeout
 
     def nested_runs(runtime, _) -> NestedRuns:
         limiters.append(runtime.limiter)
@@ -139,9 +139,7 @@ async def test_the_timeout_of_an_extra_run_includes_its_wait_for_the_run_ahead(t
 
     monkeypatch.setattr("agentscaler_gate.serve.NestedRuns", nested_runs)
     monkeypatch.setattr("agentscaler_gate.inbound.nested.TICK_SECONDS", 0.02)
-    monkeypatch.setattr(
-        InboundProxy, "_transfer_with_timeout", lambda *args: timeouts.append(args[-1]) or transfer(*args)
-    )
+    monkeypatch.setattr(Runner, "_transfer_with_timeout", lambda *args: timeouts.append(args[-1]) or transfer(*args))
     agent, port = Server(), free_port()
     listen, admin = Address("127.0.0.1", free_port()), Address("127.0.0.1", free_port())
     await agent.start(port)

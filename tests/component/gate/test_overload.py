@@ -8,7 +8,7 @@ import asyncio
 import pytest
 from aiohttp import ClientSession, ClientTimeout, web
 
-from agentscaler_gate.inbound.refusals import REFUSAL_SECONDS
+from agentscaler_gate.inbound.limit_search import REFUSAL_SECONDS
 from harness.process import free_port
 from tests.support.gate.peers_stage import Pod, PodServer, Stage, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics

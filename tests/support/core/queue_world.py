@@ -9,7 +9,8 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 
 from agentscaler_gate.fair_queue import FairQueue
-from agentscaler_gate.inbound.nested import NestedRuns, Tracked
+from agentscaler_gate.inbound.extra_runs import Tracked
+from agentscaler_gate.inbound.nested import NestedRuns
 from agentscaler_gate.transport.socket_diag import TcpSocket
 from agentscaler_runtime import RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission

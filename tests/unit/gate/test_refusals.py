@@ -8,7 +8,8 @@ from typing import Final
 
 import pytest
 
-from agentscaler_gate.inbound.refusals import FORGET_SECONDS, REFUSAL_SECONDS
+from agentscaler_gate.inbound.limit_search import REFUSAL_SECONDS
+from agentscaler_gate.inbound.refusals import FORGET_SECONDS
 from tests.support.effort import seeds
 from tests.support.gate.refusing_agents import Policy, World, fixed_window, pool, quota, token_bucket
 
