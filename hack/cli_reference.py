@@ -13,7 +13,7 @@ from typing import Any, Final
 from typer.main import get_command
 
 from agentscaler_cli.commands import app
-from agentscaler_gate.command import build_parser
+from agentscaler_gate.flags import build_parser
 from hack import markdown
 
 _INTRODUCTION: Final = """\

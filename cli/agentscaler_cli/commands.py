@@ -45,6 +45,7 @@ from agentscaler_cli.run import LogFormat, run_operator
 from agentscaler_cli.simulation.backtest import backtest
 from agentscaler_cli.simulation.simulate import TakesSeveralValues, simulate
 from agentscaler_gate import command as gate_command
+from agentscaler_gate import flags as gate_flags
 
 app = typer.Typer(
     name="agentscaler",
@@ -281,7 +282,7 @@ def explain(
 
 def gate(context: typer.Context) -> None:
     """Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs."""
-    gate_options = gate_command.build_parser().parse_args(context.args)
+    gate_options = gate_flags.build_parser().parse_args(context.args)
     if gate_options.patch is not None:
         print_patch(gate_options.patch, gate_options.namespace)
     else:

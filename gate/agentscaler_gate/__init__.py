@@ -2,10 +2,11 @@
 
 It is built on `agentscaler_runtime`. It imports no code of the operator.
 
-`command.py` reads the options, and `serve.py` starts the process. The subpackages are:
+`command.py` reads the flags of `flags.py`, and `serve.py` starts the process. The subpackages are:
 
 - `inbound`: the proxy for the requests of clients to the agent.
 - `egress`: the proxy for the agent's calls to model providers.
+- `provider_wait`: the rules that keep new runs queued while a model provider fails.
 - `peers`: the sharing of queued runs and sessions between the gates of a service.
 - `standby`: the gate without an agent that receives requests while a service has no pods.
 - `work`: the record of unfinished work, for which a drain waits.

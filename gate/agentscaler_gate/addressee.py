@@ -27,6 +27,8 @@ from agentscaler_gate.transport.http import SERVICE_HEADER, refusal
 
 _MISDIRECTED: Final = 421
 _WHY: Final = "The request was not started because it was meant for the pod of another service."
+_RETRY_SECONDS: Final = 1
+"""The `Retry-After` of a refusal."""
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -55,7 +57,8 @@ def is_misdirected(response: ClientResponse) -> bool:
     return response.status == _MISDIRECTED and SERVICE_HEADER in response.headers
 
 
-async def _refused(status: int, marker: str) -> web.StreamResponse:
-    response = refusal(status, _WHY, 1, {marker: "other"})
+async def _refused(status: int, marker_header: str) -> web.StreamResponse:
+    """Return a refusal. `marker_header` shows the sender that a gate has refused, and that no agent saw the request."""
+    response = refusal(status, _WHY, _RETRY_SECONDS, {marker_header: "other"})
     response.force_close()
     return response

@@ -32,10 +32,15 @@ The `preStop` hooks of both containers start in no fixed order, and the gate's h
 seconds on a busy node. With too short a wait, the agent would stop before the drain, and the queued runs would be lost.
 A long wait only delays the restart of an agent that has failed its liveness probe.
 """
-_OF_THE_POD: Final = ("127.0.0.1", "::1")
-"""Not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6."""
-_OF_BROWSER_OR_PROXY: Final = ("Origin", "Forwarded", "X-Forwarded-For")
+_SAME_POD_ADDRESSES: Final = ("127.0.0.1", "::1")
+"""The addresses from which a process in this pod connects.
+
+They are not all of 127.0.0.0/8, because a service mesh proxy forwards requests of other pods from 127.0.0.6.
+"""
+_BROWSER_OR_PROXY_HEADERS: Final = ("Origin", "Forwarded", "X-Forwarded-For")
+"""The request headers that show that a browser has sent a request, or that a proxy has forwarded it."""
 _POLL_SECONDS: Final = 0.1
+"""How often a drain checks whether the background work has ended."""
 
 log = logging.getLogger(__name__)
 
@@ -85,13 +90,13 @@ class Admin:
         )
 
     async def _drain(self, request: web.BaseRequest, *, begins: bool) -> web.Response:
-        if request.remote not in _OF_THE_POD:
+        if request.remote not in _SAME_POD_ADDRESSES:
             return web.Response(status=403, text="Only a process in the same pod can start or cancel a drain.\n")
         # A local address is not enough. An agent's tools fetch URLs and run browsers from inside the pod, and a prompt
         # could point them at this port. The next two checks refuse such requests.
         if request.method != "POST":
             return web.Response(status=405, headers={"Allow": "POST"}, text="Use POST to start or cancel a drain.\n")
-        if any(name in request.headers for name in _OF_BROWSER_OR_PROXY):
+        if any(name in request.headers for name in _BROWSER_OR_PROXY_HEADERS):
             return web.Response(status=403, text="A browser or a proxy cannot start or cancel a drain.\n")
         if begins:
             self._runtime.drain()
@@ -101,8 +106,11 @@ class Admin:
                 await self._inbound.listener.open()
         return web.Response(text="draining\n" if begins else "serving\n")
 
+    def _is_draining(self) -> bool:
+        return not self._runtime.ready
+
     def _ready(self) -> web.Response:
-        if not self._runtime.ready:
+        if self._is_draining():
             return web.Response(status=503, text="draining\n")
         if self._inbound is not None and not self._inbound.agent.listens:
             return web.Response(status=503, text="The agent is not accepting connections.\n")
@@ -111,19 +119,21 @@ class Admin:
         return web.Response(text="ok\n")
 
     async def _drained(self) -> web.Response:
-        drained = asyncio.create_task(self._let_the_agent_go())
+        """Respond when the drain has ended, or when it is clear that no drain is going to begin."""
+        drained = asyncio.create_task(self._finish_drain())
         try:
             await asyncio.wait([drained], timeout=_DRAIN_BEGINS_WITHIN_SECONDS)
-            if not self._runtime.ready:
+            if self._is_draining():
                 await drained
         finally:
             drained.cancel()
-        return web.Response(text="drained\n" if not self._runtime.ready else "not draining\n")
+        return web.Response(text="drained\n" if self._is_draining() else "not draining\n")
 
-    async def _let_the_agent_go(self) -> None:
-        """Close the listener and wait for all work, so that no run can arrive after the agent has stopped.
+    async def _finish_drain(self) -> None:
+        """Wait for a drain to begin and its runs to end, close the port for clients, and wait for all other work.
 
-        A client whose connection is refused can try another pod.
+        With the port closed, no run can arrive after the agent has stopped. A client whose connection is refused can
+        try another pod.
         """
         await self._runtime.wait_drained()
         # First wait only for the requests that are open now. Clients that poll in overlapping requests would otherwise

@@ -23,6 +23,7 @@ from typing import Final
 PLAIN_PROXIES: Final = ("HTTP_PROXY", "http_proxy", "ALL_PROXY", "all_proxy")
 """The variables that set a forward proxy for plain HTTP, and so apply to the agent's calls to the egress proxy."""
 PROXIES: Final = (*PLAIN_PROXIES, "HTTPS_PROXY", "https_proxy")
+"""All variables that set a forward proxy."""
 LISTS: Final = ("NO_PROXY", "no_proxy")
 """The lists of hosts that bypass the proxy. Clients differ in which spelling they prefer."""
 UNCHANGED_VARIABLE: Final = "AGENTSCALER_CHECK_LISTS"
@@ -36,6 +37,7 @@ REFUSAL: Final = (
     "the Secret, ConfigMap or webhook that sets the proxy, or set NO_PROXY and no_proxy in the agent container's env."
 )
 _COPY: Final = re.compile(rf"AGENTSCALER_({'|'.join((*PROXIES, *LISTS))})_(\d+)")
+"""The name of a copy, with the original name and the position of its source."""
 
 
 def copy_name(variable: str, position: int) -> str:
@@ -45,22 +47,35 @@ def copy_name(variable: str, position: int) -> str:
 
 def from_sources(environment: Mapping[str, str]) -> dict[str, str]:
     """Return the variables that the agent gets from `envFrom`. A later source wins, and `env` hides all of them."""
-    copies = sorted((int(x[2]), x[1], value) for name, value in environment.items() if (x := _COPY.fullmatch(name)))
-    return {name: value for _, name, value in copies if name not in environment}
+    copies = []
+    for name, value in environment.items():
+        if match := _COPY.fullmatch(name):
+            original_name, position = match.groups()
+            copies.append((int(position), original_name, value))
+    return {name: value for _, name, value in sorted(copies) if name not in environment}
 
 
 def exempt_localhost(lists: Iterable[str]) -> bool:
     """Return whether every one of these lists keeps calls to 127.0.0.1 off the proxy."""
-    return all(each == "*" or "127.0.0.1" in each for each in lists)
+    return all(hosts == "*" or "127.0.0.1" in hosts for hosts in lists)
 
 
 def proxies_localhost(environment: Mapping[str, str]) -> bool:
     """Return whether the gate's variables show that the agent's calls to 127.0.0.1 can go to a forward proxy."""
-    if UNCHANGED_VARIABLE not in environment or not any(map(environment.get, PLAIN_PROXIES)):
+    is_check_requested = UNCHANGED_VARIABLE in environment
+    if not is_check_requested or not any(map(environment.get, PLAIN_PROXIES)):
         return False
-    unchanged = environment[UNCHANGED_VARIABLE].split(",")
-    # Reconstruct the agent's lists. One that the operator has changed is known to contain 127.0.0.1.
-    lists = [value for name in LISTS if (value := environment.get(name) if name in unchanged else "127.0.0.1")]
-    # Without any list, no host is exempt. A list with an unexpanded `$(NAME)` refers to a variable that only the agent
-    # has. Its value is unknown, so the check skips it.
-    return not exempt_localhost(each for each in lists or [""] if "$(" not in each)
+    lists = _lists_of_agent(environment)
+    if not lists:  # no host is exempt
+        return True
+    # A list with an unexpanded `$(NAME)` refers to a variable that only the agent has. Its value is unknown, so the
+    # check skips it.
+    return not exempt_localhost(hosts for hosts in lists if "$(" not in hosts)
+
+
+def _lists_of_agent(environment: Mapping[str, str]) -> list[str]:
+    """Return the agent's values of `LISTS` that are not empty, as far as they matter for 127.0.0.1."""
+    unchanged_names = environment[UNCHANGED_VARIABLE].split(",")
+    # A list that the operator has changed is known to contain 127.0.0.1. The gate has the same value of any other.
+    values = (environment.get(name) if name in unchanged_names else "127.0.0.1" for name in LISTS)
+    return [value for value in values if value]

@@ -22,7 +22,9 @@ Many short runs would fill a queue of `QUEUE_SIZE` long before a new pod is read
 DRAIN_SECONDS: Final = 3
 """The shortest drain. A terminating pod still receives new connections for about this long."""
 RUN_METHODS: Final = ("POST",)
+"""The methods of the requests that count as runs."""
 RUN_PATHS: Final = ("/*",)
+"""The patterns of their paths."""
 STANDBY_HOLD_SECONDS: Final = 120
 """How long a standby keeps a request waiting for the first pod."""
 TERMINATION_LOG: Final = "/dev/termination-log"

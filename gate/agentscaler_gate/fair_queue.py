@@ -44,6 +44,8 @@ A longer time would cover longer pauses of that client, and cost the batch more 
 """
 MIN_WORKERS_FOR_SPARE: Final = 3
 """The fewest workers of a pod that keeps a spare one. With two, it would cost a batch half of its throughput."""
+_ANONYMOUS: Final = ""
+"""The client of the runs that name none."""
 BATCH_RUNS: Final = 3
 """The fewest waiting runs that count as a batch. A client with one or two keeps its place in the queue."""
 ONSET_SECONDS: Final = 0.5
@@ -83,8 +85,10 @@ class _Client:
 
     def may_begin_batch(self, now: float) -> bool:
         """Return whether it has just started so many runs that more of the same burst are probably on their way."""
+        has_started_several = self.running + 1 >= BATCH_RUNS  # including the run that asks for a worker now
+        # The time also counts from its oldest waiting run. That run is thus held back for `ONSET_SECONDS` at most.
         waits_since = next((waiter.arrived_at for waiter in self.waiters), now)
-        return self.running + 1 >= BATCH_RUNS and now < min(self.started_at, waits_since) + ONSET_SECONDS
+        return has_started_several and now < min(self.started_at, waits_since) + ONSET_SECONDS
 
 
 class FairQueue(RunQueue):
@@ -136,19 +140,19 @@ class FairQueue(RunQueue):
             self._clients[client].remote_batch_until = self._clock() + REMOTE_BATCH_SECONDS
 
     def add(self, waiter: Waiter) -> None:
-        """Add a run. One that returns from a failed handover regains its place."""
+        """Add a run. One that was to move to another pod, but could not be sent, regains its place."""
         super().add(waiter)
-        client = self._clients.setdefault(waiter.admission.client, _Client())
-        client.waiters[waiter] = None
+        entry = self._clients.setdefault(waiter.admission.client, _Client())
+        entry.waiters[waiter] = None
         if waiter.admission.returning:
-            client.waiters = dict.fromkeys(sorted(client.waiters, key=lambda queued: queued.arrived_at))
+            entry.waiters = dict.fromkeys(sorted(entry.waiters, key=lambda queued: queued.arrived_at))
 
     def remove(self, waiter: Waiter) -> None:
         """Remove a run, if it is still here."""
         super().remove(waiter)
-        if (client := self._clients.get(waiter.admission.client)) is not None:
-            client.waiters.pop(waiter, None)
-            if not client.runs:
+        if (entry := self._clients.get(waiter.admission.client)) is not None:
+            entry.waiters.pop(waiter, None)
+            if not entry.runs:
                 del self._clients[waiter.admission.client]
 
     def count(self, client: str, change: int) -> None:
@@ -181,16 +185,21 @@ class FairQueue(RunQueue):
         """
         if not self._waiters:
             return None
-        heads = [head for entry in self._clients.values() if (head := first_unheld(entry.waiters, holds)) is not None]
-        if is_last and all(self._must_leave_spare(head.admission.client) for head in heads):
+        candidates = [
+            candidate
+            for entry in self._clients.values()
+            if (candidate := first_unheld(entry.waiters, holds)) is not None
+        ]
+        # The last worker stays idle if every waiting client has to leave it spare.
+        if is_last and all(self._must_leave_spare(candidate.admission.client) for candidate in candidates):
             return None
-        return self._choose(heads, self._rank_unless_starving)
+        return self._choose(candidates, self._rank_unless_starving)
 
     def next_movable(self, client: str | None = None, *, without: Container[str] = ()) -> Waiter | None:
         """Return the run that gets a worker of another pod. Consider only `client` if given, and none of `without`."""
         names = (name for name in self._clients if client in (None, name) and name not in without)
-        heads = (first_movable(self._clients[name].waiters) for name in names)
-        return self._choose(list(filter(None, heads)), self._rank)
+        candidates = (first_movable(self._clients[name].waiters) for name in names)
+        return self._choose(list(filter(None, candidates)), self._rank)
 
     def precedes(self, first: Waiter, second: Waiter) -> bool:
         """Return whether one run is due before another. The runs need not be in the queue any longer."""
@@ -204,26 +213,28 @@ class FairQueue(RunQueue):
         batches = filter(self.has_batch, self._clients)
         # In a tie, a named client counts as larger than the anonymous runs.
         largest = max(batches, key=lambda name: (self._displacement_weight(name), bool(name)), default=None)
-        if largest is None or self._displacement_weight(largest) <= self._runs_of(client) + 1:
+        runs_with_new_one = self._runs_of(client) + 1
+        if largest is None or self._displacement_weight(largest) <= runs_with_new_one:
             return None
         return next(reversed(self._clients[largest].waiters))
 
-    def _choose(self, heads: Sequence[Waiter], rank: Callable[[Waiter], tuple[int, float]]) -> Waiter | None:
-        """Return the run with the lowest rank. `heads` has the first eligible run of each client.
+    def _choose(self, candidates: Sequence[Waiter], rank: Callable[[Waiter], tuple[int, float]]) -> Waiter | None:
+        """Return the run with the lowest rank. `candidates` has the first eligible run of each client.
 
         Example: client A has a batch and 1 run in flight, and 2 anonymous runs are in flight. A newer anonymous run has
         the lower rank. But all anonymous runs could come from one client, which would have more workers than A, so A
         goes first. If A had 3 runs in flight, the anonymous run would go first.
         """
-        best = min(heads, key=rank, default=None)
-        if best is None or best.admission.client:
+        best = min(candidates, key=rank, default=None)
+        if best is None or best.admission.client != _ANONYMOUS:
             return best
         # An anonymous run overtakes only clients with more runs in flight than all anonymous runs together.
-        anonymous_running = self._clients[""].running
+        anonymous_running = self._clients[_ANONYMOUS].running
         not_overtaken = (
-            head
-            for head in heads
-            if head.arrived_at < best.arrived_at and self._running_of(head.admission.client) <= anonymous_running
+            candidate
+            for candidate in candidates
+            if candidate.arrived_at < best.arrived_at
+            and self._running_of(candidate.admission.client) <= anonymous_running
         )
         return min(not_overtaken, key=rank, default=best)
 
@@ -243,12 +254,13 @@ class FairQueue(RunQueue):
 
     def _must_leave_spare(self, client: str) -> bool:
         """Return whether a client must leave the last worker to others."""
+        # A client without a run in flight may always take a worker. Otherwise its batch might never start.
         if not self._running_of(client) or self._worker_limit() < MIN_WORKERS_FOR_SPARE:
             return False
         entry = self._clients[client]
         now = self._clock()
-        has_batch = self.has_batch(client) or now < entry.remote_batch_until or entry.may_begin_batch(now)
-        return has_batch and self._has_recent_competitor(client)
+        counts_as_batch = self.has_batch(client) or now < entry.remote_batch_until or entry.may_begin_batch(now)
+        return counts_as_batch and self._has_recent_competitor(client)
 
     def _has_recent_competitor(self, client: str) -> bool:
         """Return whether any other client has asked for a worker within `SPARE_SECONDS`."""
@@ -258,16 +270,17 @@ class FairQueue(RunQueue):
     def _rank(self, waiter: Waiter) -> tuple[int, float]:
         """Return a run's sort key, of which the lowest goes first. Only a batch ranks by its runs in flight."""
         client = waiter.admission.client
-        penalty = self._running_of(client) if self.has_batch(client) else 0
-        return penalty, waiter.arrived_at
+        batch_runs_in_flight = self._running_of(client) if self.has_batch(client) else 0
+        return batch_runs_in_flight, waiter.arrived_at
 
     def _rank_unless_starving(self, waiter: Waiter) -> tuple[int, float]:
+        """Return the sort key for a local worker. A starving batch ranks by age alone, as if it were no batch."""
         return (0, waiter.arrived_at) if self._is_starving(waiter) else self._rank(waiter)
 
     def _is_starving(self, waiter: Waiter) -> bool:
         """Return whether a run's client has long been passed over, as `STARVING_SECONDS` describes."""
         entry = self._clients[waiter.admission.client]
         running_of_others = self._running_total - entry.running
-        holds_most_workers = entry.running > running_of_others + 1
+        holds_most_workers = entry.running > running_of_others + 1  # even if the free worker went to another client
         unserved_since = max(entry.started_at, waiter.arrived_at)
         return not holds_most_workers and self._clock() >= unserved_since + STARVING_SECONDS

@@ -30,6 +30,7 @@ from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.memory import cgroup_budget, give_back, resident_bytes
 
 INBOUND: Final = Limits()
+"""The limits for the requests of clients."""
 EGRESS: Final = Limits(request_bytes=131_072, admission_share=1.0, memory_wait_seconds=30.0)
 """The limits for calls to model providers, which differ from those for clients in three ways.
 
@@ -38,6 +39,7 @@ closed to new runs, because it belongs to a run in progress. And it waits for me
 run.
 """
 ADMIN: Final = Limits(head_bytes=16_384, head_seconds=10.0)
+"""The limits for probes, scrapes and hooks, whose request headers are small and arrive at once."""
 
 DEFAULT_LIMIT_BYTES: Final = 128 * MIB
 """The memory limit that the gate assumes if its container has none."""
@@ -46,8 +48,11 @@ _AT_REST_BYTES: Final = 44 * MIB
 _ADMIN_BYTES: Final = 4 * MIB
 """The admin port has its own budget, so that clients cannot starve the probes and the `preStop` hooks."""
 _MIN_BYTES: Final = 8 * MIB
+"""The smallest budget of the two proxies, so that they still work if the memory limit is set too low."""
 _CHECK_SECONDS: Final = 0.5
+"""How often the budgets are updated and checked."""
 _MIN_READ_BYTES: Final = 4_096
+"""The smallest size of a read from one connection, however many connections there are."""
 _ALL_READS_BYTES: Final = 8 * MIB
 """The most data that one iteration of the event loop should read from all connections together.
 
@@ -55,7 +60,9 @@ The loop reads from every ready socket before it forwards anything. The gate the
 connections. For example, each read takes at most about 8 KiB if there are 1,000 connections.
 """
 _TRIM_ABOVE_SHARE: Final = 0.7
+"""The share of the memory limit above which the gate *trims*: it returns freed memory to the kernel."""
 _TRIM_STEP_BYTES: Final = 4 * MIB
+"""The change in memory use after which another trim is worth its CPU time."""
 
 log = logging.getLogger(__name__)
 
@@ -70,18 +77,25 @@ class _Trimmer:
 
     def __init__(self, limit_bytes: int) -> None:
         self._threshold_bytes = int(_TRIM_ABOVE_SHARE * limit_bytes)
-        self._trimmed_bytes = 0
+        self._lowest_resident_bytes = 0
+        """The smallest size of the process since the last trim."""
         self._peak_used_bytes = 0
+        """The most memory that connections have used since the last trim."""
 
     def trim_if_high(self, used_bytes: int) -> None:
-        """Trim if the process is large, and it has grown or connections have closed since the last time."""
-        size = resident_bytes() or 0
-        self._trimmed_bytes = min(self._trimmed_bytes, size)
+        """Trim if the process is large, and may have freed memory since the last trim.
+
+        `used_bytes` is the memory that the connections use now, according to the budget.
+        """
+        process_bytes = resident_bytes() or 0
+        self._lowest_resident_bytes = min(self._lowest_resident_bytes, process_bytes)
         self._peak_used_bytes = max(self._peak_used_bytes, used_bytes)
-        changed_bytes = max(size - self._trimmed_bytes, self._peak_used_bytes - used_bytes)
-        if size > self._threshold_bytes and changed_bytes > _TRIM_STEP_BYTES:
+        grown_bytes = process_bytes - self._lowest_resident_bytes
+        freed_by_connections_bytes = self._peak_used_bytes - used_bytes
+        has_changed = max(grown_bytes, freed_by_connections_bytes) > _TRIM_STEP_BYTES
+        if process_bytes > self._threshold_bytes and has_changed:
             give_back()
-            self._trimmed_bytes = resident_bytes() or 0
+            self._lowest_resident_bytes = resident_bytes() or 0
             self._peak_used_bytes = used_bytes
 
 
@@ -126,8 +140,7 @@ async def enforced_budgets(
     def check() -> None:
         nonlocal timer
         timer = loop.call_later(_CHECK_SECONDS, check)
-        read_bytes = min(max(_ALL_READS_BYTES // (proxies.connections + 1), _MIN_READ_BYTES), PIECE_BYTES)
-        limit_reads(read_bytes)
+        limit_reads(_bytes_per_read(proxies.connections))
         proxies.capacity_bytes = capacity_bytes()  # the operator resizes the cache
         proxies.check()
         admin.check()
@@ -138,6 +151,12 @@ async def enforced_budgets(
         yield proxies, admin
     finally:
         timer.cancel()
+
+
+def _bytes_per_read(connections: int) -> int:
+    """Return one connection's share of `_ALL_READS_BYTES`, within the smallest and the largest size of a read."""
+    share_bytes = _ALL_READS_BYTES // (connections + 1)
+    return min(max(share_bytes, _MIN_READ_BYTES), PIECE_BYTES)
 
 
 def _raise_open_file_limit() -> None:

@@ -17,6 +17,7 @@ from typing import Final
 from aiohttp import web
 
 PER_ADDRESS: Final = 8
+"""The most waiting requests of one client address."""
 _CROWDED: Final = 32
 """Above this total, an address gets only one. The kubelet and the operator each need one, from their own addresses."""
 
@@ -30,7 +31,8 @@ class LongPolls:
     async def serve(self, request: web.BaseRequest, wait: Callable[[], Awaitable[web.Response]]) -> web.Response:
         """Return the response of `wait`, or status 429 at once if the client's address has its share."""
         address = request.remote
-        if self._waiting[address] >= (PER_ADDRESS if self._waiting.total() < _CROWDED else 1):
+        allowed = PER_ADDRESS if self._waiting.total() < _CROWDED else 1
+        if self._waiting[address] >= allowed:
             refusal = web.Response(status=429, text="Too many requests from this address are waiting.\n")
             refusal.force_close()
             return refusal
@@ -38,4 +40,4 @@ class LongPolls:
         try:
             return await wait()
         finally:
-            self._waiting -= Counter([address])
+            self._waiting -= Counter([address])  # this also removes an entry that reaches zero

@@ -17,16 +17,15 @@ from __future__ import annotations
 import asyncio
 import logging
 import signal
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Mapping
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from aiohttp import web
 from yarl import URL
 
-from agentscaler_gate.addressee import for_own_service
+from agentscaler_gate.addressee import Handler, for_own_service
 from agentscaler_gate.admin import Admin, Inbound
 from agentscaler_gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE, WORKERS
 from agentscaler_gate.fair_queue import FairQueue
@@ -38,7 +37,7 @@ from agentscaler_gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_bu
 from agentscaler_gate.peers.drain import SESSION_DRAIN_SECONDS
 from agentscaler_gate.peers.journal import Journal
 from agentscaler_gate.peers.sessions import IDLE_SECONDS, Sessions
-from agentscaler_gate.provider_wait import RUN_WAIT_SECONDS, ProviderWait
+from agentscaler_gate.provider_wait.holding import RUN_WAIT_SECONDS, ProviderWait
 from agentscaler_gate.throttling import Throttling
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.transport.agent import Agent
@@ -61,17 +60,21 @@ class Options:
     """The configuration of a gate."""
 
     agent: URL
+    """Where the agent listens."""
     listen: Address | None
     """Address of the inbound proxy, or None for an agent that takes its work from elsewhere, such as a queue."""
     admin: Address
+    """Address of the admin port."""
     settings_dir: Path | None = None
+    """The directory of `tuning.json`, or None for the default."""
     workers: int = WORKERS
     """Limit on concurrent runs, unless `tuning.json` sets one."""
     queue_size: int | None = None
-    """None for the default, which grows with the rate of runs."""
+    """The most runs that may wait, or None for the default, which grows with the rate of runs."""
     drain_seconds: float = DRAIN_SECONDS
     """Minimum duration of a drain. A terminating pod still receives new connections for about this long."""
     runs: Runs = field(default_factory=Runs)
+    """The methods and paths of the requests that count as runs."""
     egress_listen: Address | None = None
     """Address of the egress proxy, or None to disable it."""
     providers: Mapping[str, URL] = field(default_factory=dict)
@@ -85,11 +88,15 @@ class Options:
     session_headers: tuple[str, ...] = ()
     """The headers, in addition to `Mcp-Session-Id`, that name a *session*: requests that must reach the same pod."""
     session_idle_seconds: float = IDLE_SECONDS
+    """How long an unused session still counts in `agent_sessions`."""
     session_drain_seconds: float = SESSION_DRAIN_SECONDS
+    """The longest time for which a drain waits for sessions."""
     cache: Scope | None = None
     """The calls whose responses the egress proxy caches, or None for no cache."""
     run_timeout_seconds: float | None = None
+    """The longest duration of a run after it has left the queue, or None for no limit."""
     call_timeout_seconds: float | None = None
+    """The longest duration of one attempt of a provider call, or None for no limit."""
     max_hold_seconds: float | None = None
     """The longest hold of a provider call, or None for the default."""
     max_run_wait_seconds: float = RUN_WAIT_SECONDS
@@ -115,23 +122,11 @@ async def serve(options: Options) -> None:
     keep_requests_out_of_logs()
     keep_header_bytes()
     agent = None if options.listen is None else Agent(options.agent, options.pod_ips, options.trusted_proxies)
-    runtime = Runtime(
-        settings_directory=options.settings_dir,
-        defaults=Settings(workers=WorkerSettings(max_concurrent=options.workers)),
-        queue_size=QUEUE_SIZE if options.queue_size is None else options.queue_size,
-        drain_delay_seconds=0.0 if agent is None else options.drain_seconds,
-        serve_while_draining=True,
-        runs_elsewhere=True,
-        may_start=lambda: agent is None or not agent.worth_waiting,
-        rejects_for_providers=False,
-    )
-    if options.queue_size is None:
-        runtime.limiter.largest_queue = LARGEST_QUEUE
-    runtime.metrics.registry.register(Throttling())
+    runtime = _build_runtime(options, agent)
     work = Work(runtime.metrics.registry, lambda: runtime.running)
     terminating = asyncio.Event()
-    for each in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(each, terminating.set)
+    for stop_signal in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(stop_signal, terminating.set)
     async with AsyncExitStack() as stack:
         await stack.enter_async_context(runtime)
         budget, admin_budget = await stack.enter_async_context(
@@ -140,7 +135,8 @@ async def serve(options: Options) -> None:
             )
         )
         gate = _Gate(options, stack, runtime, work, budget, ProviderWait(runtime, options.max_run_wait_seconds))
-        inbound, group = None, None
+        inbound = None
+        group = None
         if agent is not None and options.listen is not None:
             inbound, group = await gate.start_inbound(agent, options.listen)
         if options.egress_listen is not None:
@@ -153,8 +149,28 @@ async def serve(options: Options) -> None:
         if agent is not None:
             agent.give_up()  # in a pod, the agent has exited before its sidecar gets SIGTERM
         runtime.drain()
-        await (group or runtime).wait_drained()
+        await (group or runtime).wait_drained()  # a group also waits for forwarded runs and for sessions
         work.close_idle()  # the listeners wait for the other open responses when they close
+
+
+def _build_runtime(options: Options, agent: Agent | None) -> Runtime:
+    """Configure the runtime, which is also a library for Python agents, for use in a proxy."""
+    runtime = Runtime(
+        settings_directory=options.settings_dir,
+        defaults=Settings(workers=WorkerSettings(max_concurrent=options.workers)),
+        queue_size=QUEUE_SIZE if options.queue_size is None else options.queue_size,
+        # Without an inbound proxy, no client can arrive late, so the drain has no minimum duration.
+        drain_delay_seconds=0.0 if agent is None else options.drain_seconds,
+        serve_while_draining=True,
+        runs_elsewhere=True,  # in the agent's process
+        # While the agent refuses connections, for example during a restart, runs stay in the queue.
+        may_start=lambda: agent is None or not agent.worth_waiting,
+        rejects_for_providers=False,  # `ProviderWait` decides that
+    )
+    if options.queue_size is None:
+        runtime.limiter.largest_queue = LARGEST_QUEUE
+    runtime.metrics.registry.register(Throttling())
+    return runtime
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,52 +185,75 @@ class _Gate:
     provider_wait: ProviderWait
 
     async def start_inbound(self, agent: Agent, address: Address) -> tuple[Inbound, Group | None]:
-        """Start the proxy for clients. Return its parts that the admin port needs, and the group of peers, if any."""
-        options, stack, runtime, registry = self.options, self.stack, self.runtime, self.runtime.metrics.registry
-        await stack.enter_async_context(agent)
-        runtime.metrics.open_calls.is_up = lambda: agent.listens
-        await stack.enter_async_context(bypass.watched(options.agent, registry))
+        """Start the proxy for clients. Return its parts that the admin port needs, and the `Group` of peers, if any."""
+        options = self.options
+        registry = self.runtime.metrics.registry
+        await self.stack.enter_async_context(agent)
+        self.runtime.metrics.open_calls.is_up = lambda: agent.listens
+        # Count the clients that connect to the agent directly.
+        await self.stack.enter_async_context(bypass.watched(options.agent, registry))
         # With peers, the sessions are also written to a journal file, so that they survive a restart of the gate.
         identity = ascii((address, options.agent, options.peers, options.settings_dir))
         journal = Journal(identity) if options.peers else None
         sessions = Sessions(registry, options.session_headers, options.session_idle_seconds, journal=journal)
         if options.caller_header is not None:
-            FairQueue().install(runtime.limiter, registry)
-        egress_port = None if options.egress_listen is None else options.egress_listen.port
-        nested = NestedRuns(runtime, lambda: asyncio.to_thread(outgoing, options.agent.port, egress_port))
-        stack.callback(asyncio.create_task(nested.watch()).cancel)
+            FairQueue().install(self.runtime.limiter, registry)
         proxy = InboundProxy(
-            runtime,
+            self.runtime,
             agent,
             options.runs,
             self.work,
             sessions,
-            nested=nested,
+            nested=self._watch_nested_runs(),
             on_success=self.provider_wait.succeeded,
             timeout_seconds=options.run_timeout_seconds,
             ignored_paths=options.ignored_paths,
             caller_header=options.caller_header,
         )
-        handle: Callable[[web.BaseRequest], Awaitable[web.StreamResponse]] = proxy.handle
-        group = None
-        if journal is not None:
-            from agentscaler_gate.inbound.sharing import SharingProxy  # noqa: PLC0415 (see the class)
-            from agentscaler_gate.peers.group import Group  # noqa: PLC0415 (see the class)
+        if journal is None:  # the gate has no peers
+            listener = await self._listen(proxy.handle, address, has_peers=False)
+            return Inbound(agent, listener, introduced=lambda: True, leave=None), None
 
-            seconds = options.session_drain_seconds
-            group = Group(
-                options.peers, address.port, runtime, agent, sessions, work=self.work, session_drain_seconds=seconds
-            )
-            stack.callback(lambda: journal.delete() if group.has_left else None)
-            await stack.enter_async_context(group)  # before the listener, so that it outlives the last request
-            stack.enter_context(self.work.tracking(group.obligations))
-            handle = SharingProxy(proxy, runtime, agent, sessions, group).handle
-        handle = for_own_service(handle, options.service, has_peers=group is not None)
-        listener = await stack.enter_async_context(Port(handle, address, self.budget, INBOUND))
-        if group is not None:
-            group.start()
-        leave = None if group is None else group.leave
-        return Inbound(agent, listener, lambda: group is None or group.discovery.introduced, leave), group
+        from agentscaler_gate.inbound.sharing import SharingProxy  # noqa: PLC0415 (see the class)
+
+        # The group is opened before the listener, so that it outlives the last request.
+        group = await self._open_group(agent, address, sessions, journal)
+        sharing_proxy = SharingProxy(proxy, self.runtime, agent, sessions, group)
+        listener = await self._listen(sharing_proxy.handle, address, has_peers=True)
+        group.start()
+        return Inbound(agent, listener, introduced=lambda: group.discovery.introduced, leave=group.leave), group
+
+    def _watch_nested_runs(self) -> NestedRuns:
+        """Start to look for runs that hold all workers while they wait for runs that they have sent themselves."""
+        options = self.options
+        egress_port = None if options.egress_listen is None else options.egress_listen.port
+        nested = NestedRuns(self.runtime, lambda: asyncio.to_thread(outgoing, options.agent.port, egress_port))
+        self.stack.callback(asyncio.create_task(nested.watch()).cancel)
+        return nested
+
+    async def _open_group(self, agent: Agent, address: Address, sessions: Sessions, journal: Journal) -> Group:
+        """Build the shared queue, and make a drain wait for its forwarded runs and its sessions."""
+        from agentscaler_gate.peers.group import Group  # noqa: PLC0415 (see the class)
+
+        group = Group(
+            self.options.peers,
+            address.port,
+            self.runtime,
+            agent,
+            sessions,
+            work=self.work,
+            session_drain_seconds=self.options.session_drain_seconds,
+        )
+        # If the agent stops too, its sessions end. If only the gate stops, the next gate needs the journal.
+        self.stack.callback(lambda: journal.delete() if group.has_left else None)
+        await self.stack.enter_async_context(group)
+        self.stack.enter_context(self.work.tracking(group.obligations))
+        return group
+
+    async def _listen(self, handle: Handler, address: Address, *, has_peers: bool) -> Port:
+        """Open the port for clients. It refuses the requests that other gates have meant for another service."""
+        checked = for_own_service(handle, self.options.service, has_peers=has_peers)
+        return await self.stack.enter_async_context(Port(checked, address, self.budget, INBOUND))
 
     async def start_egress(self, address: Address) -> None:
         """Start the proxy for the agent's calls to model providers, and let runs wait while a provider fails."""
@@ -235,8 +274,10 @@ class _Gate:
         )
         self.provider_wait.follow(egress.holds)
         self.stack.callback(asyncio.create_task(self.provider_wait.enforce()).cancel)
-        self.budget.include(lambda: egress.buffered_bytes)
+        self.budget.include(lambda: egress.buffered_bytes)  # they count against the memory limit too
         self.work.background.export(self.runtime.metrics.registry)
+        # The operator sees that a pod is full when further runs add no open calls, because they wait inside the agent.
+        # If the model server is in the same pod, runs wait there with their calls open, and the count would hide that.
         if not any(is_in_pod(url.host or "") for url in providers.values()):
             self.runtime.metrics.open_calls.count = self.work.open_calls
         await self.stack.enter_async_context(

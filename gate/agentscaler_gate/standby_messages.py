@@ -20,17 +20,23 @@ REPORT_PATH: Final = "/wake"
 """Returns the `Report`. With the parameter `seen`, it waits until the report differs from that text."""
 REPORT_SECONDS: Final = 50.0
 """The longest such wait."""
-DISMISS_PATH, UID_HEADER = "/dismiss", "Agentscaler-Pod-Uid"
+DISMISS_PATH: Final = "/dismiss"
 """With a POST to this path, the operator tells a terminating standby to stop waiting for a pod, and to exit.
 
-The operator does so if the standby occupies the quota or the node capacity that this pod needs. The header must contain
-the uid of the standby's pod.
+The operator does so if the standby occupies the quota or the node capacity that the awaited pod needs.
 """
-CHECK_METHOD, CHECK_PATH, CHECK_HEADER = "OPTIONS", "/.agentscaler/standby", "Agentscaler-Gate"
-"""The request with which a standby checks that it reaches a gate, and the header of the gate's own response."""
+UID_HEADER: Final = "Agentscaler-Pod-Uid"
+"""The header of that POST, which must contain the uid of the standby's pod."""
+CHECK_METHOD: Final = "OPTIONS"
+"""The method of the request with which a standby checks that it can reach a pod's gate."""
+CHECK_PATH: Final = "/.agentscaler/standby"
+"""The path of that request."""
+CHECK_HEADER: Final = "Agentscaler-Gate"
+"""The response header that shows that the gate itself has answered that request."""
 IDLE_METRIC: Final = "agent_idle_seconds"
 """The gate's metric from which the operator reads for how long a pod has not been used."""
 _MAX_REQUEST_LENGTH: Final = 100
+"""The most characters in the description of a request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +44,9 @@ class Backends:
     """The operator's list of the agent's pods. Each address is that of a pod's gate."""
 
     ready: tuple[Address, ...] = ()
+    """The pods that are ready."""
     starting: tuple[Address, ...] = ()
+    """The pods that have an address, but are not ready yet."""
     workers: int | None = None
     """The most runs that the standby may send to one pod at a time, or None for no limit.
 
@@ -59,7 +67,8 @@ class Backends:
         """Parse the annotation. Return None if it is missing or invalid."""
         try:
             value = json.loads(text)
-            ready, starting = (tuple(map(Address.parse, value[name])) for name in ("ready", "starting"))
+            ready = tuple(map(Address.parse, value["ready"]))
+            starting = tuple(map(Address.parse, value["starting"]))
             workers = None if value["workers"] is None else max(int(value["workers"]), 1)
             return cls(ready, starting, workers, has_failed=value.get("failed") is True)
         except (ValueError, TypeError, KeyError, AttributeError):
@@ -101,4 +110,4 @@ class Report:
 
 def printable(request: str) -> str:
     """Shorten and clean the description of a request. A client has chosen it, and it ends up on terminals."""
-    return "".join(each if " " <= each <= "~" else "?" for each in request[:_MAX_REQUEST_LENGTH])
+    return "".join(character if " " <= character <= "~" else "?" for character in request[:_MAX_REQUEST_LENGTH])

@@ -31,13 +31,13 @@ class Throttling(Collector):
     """
 
     def __init__(self, root: Path = Path("/sys/fs/cgroup"), membership: Path = Path("/proc/self/cgroup")) -> None:
-        self._statistics = next((each for each in _candidates(root, membership) if _lines(each)), None)
+        self._cpu_stat = next((path for path in _candidates(root, membership) if _lines(path)), None)
 
     def collect(self) -> Iterable[Metric]:
         """Return the throttled time, if a CPU limit has ever applied."""
-        if self._statistics is None:
+        if self._cpu_stat is None:
             return
-        counters = {found[1]: int(found[2]) for line in _lines(self._statistics) if (found := _COUNTER.fullmatch(line))}
+        counters = {found[1]: int(found[2]) for line in _lines(self._cpu_stat) if (found := _COUNTER.fullmatch(line))}
         if not counters.get("nr_periods"):  # the kernel counts periods only under a limit
             return
         for name, units_per_second in _UNITS_PER_SECOND.items():
@@ -49,9 +49,9 @@ def _candidates(root: Path, membership: Path) -> Iterator[Path]:
     """Yield the places where the `cpu.stat` of this process can be."""
     for line in _lines(membership):
         _, controllers, path = line.split(":", 2)
-        if "cpu" in controllers.split(","):
+        if "cpu" in controllers.split(","):  # cgroup v1 has a directory for each controller
             mount = root / "cpu"
-        elif not controllers:
+        elif not controllers:  # cgroup v2 has a single tree
             mount = root
         else:
             continue

@@ -18,7 +18,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 
-from agentscaler_gate.peers.sessions import Session
+from agentscaler_gate.peers.session_keys import Session
 from agentscaler_runtime.json_rpc import Message
 
 

@@ -22,7 +22,7 @@ from aiohttp import web
 
 from agentscaler_gate.inbound.progress import Progress
 from agentscaler_gate.inbound.upload import Upload
-from agentscaler_gate.peers.sessions import Session
+from agentscaler_gate.peers.session_keys import Session
 from agentscaler_gate.protocols.socket_activity import SocketActivity
 from agentscaler_gate.transport.http import ProxiedResponse
 from agentscaler_gate.transport.request_body import RequestBody

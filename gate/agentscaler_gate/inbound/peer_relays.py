@@ -31,7 +31,8 @@ from agentscaler_gate.peers.group import Group
 from agentscaler_gate.peers.link import RefusedError
 from agentscaler_gate.peers.members import Peer
 from agentscaler_gate.peers.protocol import Forwarded
-from agentscaler_gate.peers.sessions import Sessions, SessionType
+from agentscaler_gate.peers.session_keys import SessionType
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.transport.agent import Agent
 from agentscaler_gate.transport.http import refusal
 from agentscaler_runtime import Runtime

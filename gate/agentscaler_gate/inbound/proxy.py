@@ -28,7 +28,8 @@ from agentscaler_gate.inbound.progress import Progress
 from agentscaler_gate.inbound.relay import AgentRelay
 from agentscaler_gate.inbound.runner import Runner, close_if_draining
 from agentscaler_gate.peers.readiness import is_probe
-from agentscaler_gate.peers.sessions import Sessions, names_sse_session
+from agentscaler_gate.peers.session_keys import names_sse_session
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.protocols.quiet import QuietRequests
 from agentscaler_gate.protocols.upgrade import is_websocket
 from agentscaler_gate.transport.agent import Agent

@@ -23,7 +23,8 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
-from agentscaler_gate.peers.sessions import Sessions, handle_key
+from agentscaler_gate.peers.session_keys import handle_key
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.protocols import handles
 from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.kinds import Kind
@@ -67,7 +68,11 @@ class Affinity:
         """
         # A quick request creates or controls something in this pod, and is no load that is worth moving.
         is_run = kind is None or (len(kind.seconds) >= LOCAL_RUNS and not kind.is_quick)
-        return is_run and self._clock() >= self._state_seen_at + STATE_SECONDS
+        return is_run and not self._seems_stateful()
+
+    def _seems_stateful(self) -> bool:
+        """Return whether any recent request has named an ID that the gates do not route."""
+        return self._clock() < self._state_seen_at + STATE_SECONDS
 
     def note_request(self, headers: Mapping[str, str], target: str, body: bytes) -> None:
         """Look for an ID in a client's request that belongs to no session. `body` can be only its beginning."""
@@ -97,9 +102,11 @@ class Affinity:
     def reader(
         self, target: str, status: int, headers: Mapping[str, str], *, json_rpc: bool, local: bool
     ) -> Callable[[bytes], None] | None:
-        """Record the response to a run. `local` says that it comes from this pod's agent.
+        """Record the response to a run, and return a function that finds the handles in its body, if it can have any.
 
-        If the body can contain handles of this pod, return a function that must get each chunk before the client does.
+        That function must get each chunk before the client does, so that the pod owns a handle before it is used. Only
+        a `local` response, which comes from this pod's agent, has handles of this pod. But a 202 from a peer shows just
+        as well that the path starts jobs.
         """
         if json_rpc:
             return handles.mcp_reader(self._issued) if local else None

@@ -1,4 +1,4 @@
-"""Finds this gate's *peers*, the gates of the service's other pods, and keeps checking them.
+"""Finds this gate's *peers*, the gates of the service's other pods.
 
 The gates need to know each other to share their queues, and to route each session to the pod that has its state.
 
@@ -27,24 +27,21 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
+from agentscaler_gate.peers.hellos import Hellos
 from agentscaler_gate.peers.link import Link
-from agentscaler_gate.peers.members import Members, Peer, State
+from agentscaler_gate.peers.members import Members, State
 from agentscaler_gate.peers.protocol import PEERS, Call
 from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_gate.transport.address import Address
 
 RESOLVE_SECONDS: Final = 2.0
 """The time between two resolutions of the list. Less would find new pods sooner, with more DNS queries."""
-_HEALTH_CHECK_SECONDS: Final = 1.0
-"""One ready peer is checked in this time, so the cost for a gate does not grow with the group."""
 INTRODUCTION_SECONDS: Final = 40.0
 """The longest introduction if the list has DNS names. DNS servers cache answers for up to 30 s."""
 LITERAL_INTRODUCTION_SECONDS: Final = 5.0
 """The longest introduction if the list has only IP addresses, so that no DNS cache can delay it."""
 _POLL_SECONDS: Final = 0.05
 """How often a starting gate checks whether it has met all peers. The pod is not ready until then."""
-_MAX_HELLOS: Final = 16
-"""The most hellos in progress. A starting gate in a large group would otherwise not read the replies in time."""
 _MAX_POD_LOOKUPS: Final = 2
 """The most DNS lookups of unknown senders in progress. Any client can send a hello, so they need a bound."""
 _POD_LOOKUP_PAUSE_SECONDS: Final = 0.1
@@ -56,13 +53,17 @@ log = logging.getLogger(__name__)
 
 
 async def resolve(name: str) -> set[str]:
-    """Return the IP addresses of a name, or none if it does not resolve. A pod with two addresses counts once."""
+    """Return the IP addresses of a name, or none if it does not resolve.
+
+    If there are IPv4 addresses, only those are returned, so that a pod that also has an IPv6 address counts once.
+    """
     try:
         found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         return set()
-    ipv4 = [each for each in found if each[0] == socket.AF_INET]
-    return {str(each[4][0]) for each in ipv4 or found}
+    all_ips = {str(socket_address[0]) for *_, socket_address in found}
+    ipv4_ips = {str(socket_address[0]) for family, *_, socket_address in found if family == socket.AF_INET}
+    return ipv4_ips or all_ips
 
 
 class Discovery:
@@ -72,7 +73,7 @@ class Discovery:
         listed: The value of `--peers`.
         port: The port on which this gate accepts runs.
         members: The peers.
-        link: Sends the hellos.
+        link: Sends the calls to peers.
         tasks: Owns the background work.
         resolver: Returns the IP addresses of a name.
     """
@@ -87,17 +88,19 @@ class Discovery:
         *,
         resolver: Resolver = resolve,
     ) -> None:
-        self._literal_addresses = {Address(ip, each.port) for each in listed if (ip := _canonical_ip(each.host))}
-        self._ips_by_name: dict[Address, set[str]] = {each: set() for each in listed if not _canonical_ip(each.host)}
+        self._literal_addresses = {Address(ip, entry.port) for entry in listed if (ip := _canonical_ip(entry.host))}
+        """The entries of the list that are IP addresses."""
+        self._ips_by_name: dict[Address, set[str]] = {entry: set() for entry in listed if not _canonical_ip(entry.host)}
+        """The entries that are DNS names, with the addresses to which each last resolved."""
+        self._uses_dns = bool(self._ips_by_name)
         self._failing_names: set[Address] = set()
-        self._hello_subject = f"{members.own_id} {port}"
         self._members = members
         self._link = link
         self._tasks = tasks
         self._resolver = resolver
-        self._wake = asyncio.Event()
-        self._checking: set[Peer] = set()
+        self._hellos = Hellos(port, members, link, tasks)
         self._looking_up: set[str] = set()
+        """The IP addresses of unknown senders for which a DNS lookup is in progress."""
 
     @property
     def failing(self) -> bool:
@@ -110,45 +113,53 @@ class Discovery:
 
         If a pod took a session before that, the other gates would not ask it, and could not find the session.
         """
-        return self._members.complete
+        return self._members.introduced
 
     def start(self) -> None:
         """Start the background work."""
         for address in self._literal_addresses:
             self._members.add(address, time.monotonic())
         self._tasks.start(self._keep_resolving())
-        self._tasks.start(self._keep_checking())
+        self._tasks.start(self._hellos.keep_sending())
         self._tasks.start(self._introduce())
 
     def wake(self) -> None:
         """Make the background task check now which hellos are due."""
-        self._wake.set()
+        self._hellos.wake()
 
     def greeted(self, subject: str, remote: str) -> bool:
-        """Handle a hello from an IP address, and return whether its sender is a known peer."""
-        gate, _, port = subject.partition(" ")
-        known = self._members.with_id(gate)
+        """Handle a hello from the IP address `remote`, and return whether its sender is a known peer.
+
+        `subject` is the text of the hello, which has the sender's ID and port.
+        """
+        sender_id, _, port_text = subject.partition(" ")
+        known = self._members.with_id(sender_id)
         # A hello from this gate itself, or from a ready peer, needs no action.
-        if gate == self._members.own_id or (known is not None and known.state is State.READY):
+        if sender_id == self._members.own_id or (known is not None and known.state is State.READY):
             return known is not None
-        sender = Address(remote, int(port) if port.isdecimal() and len(port) <= 5 else 0)
-        # The sender is listed but not ready. It is evidently up, so send it a hello soon.
+        is_port = port_text.isdecimal() and len(port_text) <= 5
+        sender = Address(remote, int(port_text) if is_port else 0)
         if (peer := known or self._members.at(sender)) is not None:
-            peer.check_soon()
+            peer.send_hello_soon()  # it is listed but not ready, and evidently up
         else:
-            # The sender is new, or a proxy or a second interface hides its listed address.
-            for each in self._members:
-                if each.state is State.UNREACHABLE:
-                    each.check_soon()
-            if self._ips_by_name and remote not in self._looking_up and len(self._looking_up) < _MAX_POD_LOOKUPS:
-                self._looking_up.add(remote)
-                self._tasks.start(self._look_up_pod(sender))
+            self._search_for(sender)
         self.wake()
         return known is not None
 
+    def _search_for(self, sender: Address) -> None:
+        """Try to find the sender of a hello that has come from an unlisted address."""
+        # A proxy or a second network interface can hide the listed address, so any unreachable peer may be the sender.
+        for peer in self._members:
+            if peer.state is State.UNREACHABLE:
+                peer.send_hello_soon()
+        # The sender may also be a new pod that the cached DNS answer lacks.
+        if self._uses_dns and sender.host not in self._looking_up and len(self._looking_up) < _MAX_POD_LOOKUPS:
+            self._looking_up.add(sender.host)
+            self._tasks.start(self._look_up_pod(sender))
+
     async def _introduce(self) -> None:
         try:
-            async with asyncio.timeout(INTRODUCTION_SECONDS if self._ips_by_name else LITERAL_INTRODUCTION_SECONDS):
+            async with asyncio.timeout(INTRODUCTION_SECONDS if self._uses_dns else LITERAL_INTRODUCTION_SECONDS):
                 while not await self._has_met_all():  # noqa: ASYNC110 (the result depends on other processes)
                     await asyncio.sleep(_POLL_SECONDS)
         except TimeoutError:
@@ -156,7 +167,7 @@ class Discovery:
                 "The gate has not met all of its peers in time, and starts without them. Check that --peers resolves "
                 "to every gate of the service, and that the gates can reach each other."
             )
-        self._members.complete = True
+        self._members.introduced = True
 
     async def _has_met_all(self) -> bool:
         """Return whether this gate has met every peer that may own a session.
@@ -167,33 +178,40 @@ class Discovery:
         asks for its peers, and so does C. A has met both before the later of them asks, so that one learns of the
         other.
         """
-        if any(each.state is State.PENDING for each in self._members):
+        if self._has_pending_peers():
             return False
         ready = self._members.ready()
-        if not self._ips_by_name:  # a list of IP addresses hides no gate
+        if not self._uses_dns:  # a list of IP addresses hides no gate
             return True
         # The gate seems to be alone. It believes that only if DNS has returned its own address, because an older answer
         # could lack other pods too.
         if not ready:
             return self._members.has_own_address
-        # Ask one ready peer which other gates it knows.
         reply = await self._link.call(random.choice(ready), Call.LOCATE, PEERS)  # noqa: S311 (it only spreads load)
         if reply is None:
             return False
+        self._merge_peers_of_peer(reply.peers)
+        return not self._has_pending_peers()
+
+    def _has_pending_peers(self) -> bool:
+        return any(peer.state is State.PENDING for peer in self._members)
+
+    def _merge_peers_of_peer(self, address_texts: Sequence[str]) -> None:
+        """Update the members with the addresses of the gates that a ready peer knows."""
         reported = set()
-        for text in reply.peers:
+        for text in address_texts:
             with suppress(ValueError):
                 reported.add(Address.parse(text))
         for address in reported:
             if _canonical_ip(address.host) and self._members.at(address) is None:
                 self._members.add(address, time.monotonic())
-        for each in self._members:
-            # This address has never replied, and the peer does not know it. DNS still lists a pod that has terminated,
-            # so requests of unknown sessions need not wait for it.
-            if not each.id and each.address not in reported:
-                each.doubt_until = -math.inf
+        for peer in self._members:
+            # If an address has never replied, and the ready peer does not know it either, DNS still lists a pod that
+            # has terminated. It owns no session, so requests of unknown sessions need not wait for it.
+            has_never_replied = not peer.id
+            if has_never_replied and peer.address not in reported:
+                peer.doubt_until = -math.inf
         self.wake()
-        return all(each.state is not State.PENDING for each in self._members)
 
     async def _look_up_pod(self, sender: Address) -> None:
         """Ask DNS whether an address belongs to a headless Service.
@@ -216,7 +234,7 @@ class Discovery:
             found = {Address(ip, name.port) for name, ips in self._ips_by_name.items() for ip in ips}
             self._members.replace(self._literal_addresses | found, time.monotonic())
             self.wake()
-            if not self._ips_by_name:
+            if not self._uses_dns:  # a list of IP addresses never changes
                 return
             await asyncio.sleep(RESOLVE_SECONDS)
 
@@ -227,37 +245,6 @@ class Discovery:
         elif name not in self._failing_names:
             self._failing_names.add(name)
             log.warning("The name %s in --peers does not resolve. The gate keeps its peers and retries.", name.host)
-
-    async def _keep_checking(self) -> None:
-        """Send each hello when it is due, and regularly one to the ready peer that was checked longest ago."""
-        health_check_at = 0.0
-        while True:
-            self._wake.clear()
-            now = time.monotonic()
-            if now >= health_check_at:
-                health_check_at = now + _HEALTH_CHECK_SECONDS
-                if ready := self._members.ready():
-                    min(ready, key=lambda each: each.checked_at).check_soon()
-            next_at = health_check_at
-            for peer in sorted(self._members, key=lambda each: each.check_at):
-                if peer in self._checking or len(self._checking) >= _MAX_HELLOS:  # the end of a hello wakes this loop
-                    continue
-                if peer.check_at <= now:
-                    self._checking.add(peer)
-                    peer.checked_at = now
-                    peer.check_at = math.inf
-                    self._tasks.start(self._check(peer))
-                next_at = min(next_at, peer.check_at)
-            with suppress(TimeoutError):
-                async with asyncio.timeout(next_at - now):
-                    await self._wake.wait()
-
-    async def _check(self, peer: Peer) -> None:
-        try:
-            await self._link.call(peer, Call.HELLO, self._hello_subject)
-        finally:
-            self._checking.discard(peer)
-            self.wake()
 
 
 def _canonical_ip(host: str) -> str:

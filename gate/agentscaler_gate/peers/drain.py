@@ -64,17 +64,20 @@ class Obligations:
         That begins when the wait for sessions is over. But while a run that arrived before then is still open, the pod
         has to stay anyway, so it keeps serving its sessions.
         """
-        return self._time_is_up() and not self._earlier_runs
+        return self._session_wait_is_over() and not self._earlier_runs
 
     @contextmanager
     def local_run(self) -> Iterator[None]:
         """Track a run that waits or executes in this pod."""
-        earlier = not self._time_is_up()
-        self._earlier_runs += earlier
+        # A later run is not counted. If it were, overlapping runs of sessions could extend the drain for ever.
+        is_earlier = not self._session_wait_is_over()
+        if is_earlier:
+            self._earlier_runs += 1
         try:
             yield
         finally:
-            self._earlier_runs -= earlier
+            if is_earlier:
+                self._earlier_runs -= 1
 
     @contextmanager
     def forwarded_run(self) -> Iterator[None]:
@@ -87,12 +90,13 @@ class Obligations:
 
     def pending(self) -> int:
         """Return the number of forwarded runs, plus one while the drain waits for sessions."""
-        may_wait = self._draining_since() is not None and not self._time_is_up()
-        return self.forwarded_runs + (may_wait and self._sessions.unused_seconds() < QUIET_SECONDS)
+        may_wait = self._draining_since() is not None and not self._session_wait_is_over()
+        waits_for_sessions = may_wait and self._sessions.unused_seconds() < QUIET_SECONDS
+        return self.forwarded_runs + int(waits_for_sessions)
 
     def close(self) -> None:
         """Do nothing, because there is no connection to close."""
 
-    def _time_is_up(self) -> bool:
+    def _session_wait_is_over(self) -> bool:
         since = self._draining_since()
         return since is not None and self._clock() >= since + self._session_seconds

@@ -10,6 +10,8 @@ it. The operator sends the gates two settings that make a peer better than this 
 - `workers.preferredConcurrent` is the number of runs that a pod should exceed only if the other pods have reached it
   too. Once this pod has that many runs, a peer with fewer is better.
 
+A pod has *room* if it has a free worker, and fewer runs than the number that applies to it.
+
 Invariant: the run holds a local worker during the search. If no peer takes it, it starts here without queuing.
 
 Example: pods have 8 workers and prefer 4 runs. This pod has 4 runs when a fifth arrives, and a peer last reported 2.
@@ -40,7 +42,17 @@ DECLINED_SECONDS: Final = 1.0
 
 
 class EarlyOffers:
-    """Offers runs that could start in this pod to the scout, and to peers with fewer runs than the preferred number."""
+    """Offers runs that could start in this pod to the scout, and to peers with fewer runs than the preferred number.
+
+    Args:
+        runtime: Has this pod's workers and the operator's settings.
+        members: The peers, with the number of runs that each has last reported.
+        offers: Sends the offers.
+        tasks: Owns the background work.
+        scout: Tells which pod is the scout.
+        search_seconds: The longest delay of a run.
+        clock: A monotonic clock, in seconds.
+    """
 
     def __init__(
         self,
@@ -74,9 +86,11 @@ class EarlyOffers:
         workers = self._runtime.settings.workers
         running = self._runtime.running
         scout_id = self._scout_id()
+        # The scout keeps its own runs, even beyond the preferred number. It could not reach the tested one otherwise.
         is_scout_with_room = scout_id == self._members.own_id and running < (workers.trial_concurrent or 0)
         if is_scout_with_room:
             return False
+        # If no scout wants the run, the only other reason to move it is a peer with fewer runs.
         if self._scout_with_room(scout_id) is None:
             preferred = workers.preferred_concurrent
             has_better_peer = running >= preferred and self._least_loaded_peer(preferred) is not None
@@ -86,7 +100,7 @@ class EarlyOffers:
 
     async def search(self, client: str = "", route: str = "") -> Grant | None:
         """Exchange the held worker for one at a peer. If the result is None, the caller still holds the local one."""
-        keeps_worker = False
+        keeps_worker = False  # so that the local worker is also released if the client leaves during the search
         try:
             grant = await self._ask_peers(client, route)
             keeps_worker = grant is None
@@ -121,13 +135,13 @@ class EarlyOffers:
                 break
             if (grant := await self._ask(peer, Offer(preferred, client, route=route), deadline)) is not None:
                 return grant
-            if peer in self._late_peers:
+            if peer in self._late_peers:  # waiting for it has used up the time
                 break
         self._search_failed_at = self._clock()
         return None
 
     async def _ask(self, peer: Peer, terms: Offer, deadline: float, *, to_scout: bool = False) -> Grant | None:
-        """Make one offer. A peer that has not replied by `deadline` is late, and gets its worker back."""
+        """Make one offer. If the peer accepts only after `deadline`, the worker that it has reserved is released."""
         self._open_offers[peer] += 1
         # The call is never canceled, because its result shows the health of the peer.
         offer = self._tasks.start(self._offer(peer, terms, to_scout=to_scout))
@@ -163,14 +177,14 @@ class EarlyOffers:
         """Return the ID of the scout's gate, or None if no pod should take more runs than the others now."""
         return None if self._runtime.settings.workers.trial_concurrent is None else self._scout.current()
 
-    def _scout_with_room(self, scout: str | None) -> Peer | None:
+    def _scout_with_room(self, scout_id: str | None) -> Peer | None:
         """Return the scout if it is a peer that may take a run."""
-        scout_runs = self._runtime.settings.workers.trial_concurrent
-        if scout is None or scout_runs is None or (peer := self._members.with_id(scout)) is None:
+        tested_runs = self._runtime.settings.workers.trial_concurrent
+        if scout_id is None or tested_runs is None or (peer := self._members.with_id(scout_id)) is None:
             return None
         if peer.state is not State.READY or peer in self._late_peers or not self._offers.is_healthy(peer):
             return None
-        has_room = peer.free and peer.runs + self._open_offers[peer] < scout_runs
+        has_room = peer.free and peer.runs + self._open_offers[peer] < tested_runs
         # A report of a full scout goes stale, so one offer at a time may test it again.
         may_ask_again = not self._open_offers[peer] and self._clock() >= peer.reported_at + DECLINED_SECONDS
         return peer if has_room or may_ask_again else None
@@ -198,14 +212,18 @@ class EarlyOffers:
                 return False
             if peer.free and peer.runs + self._open_offers[peer] < preferred:
                 return True
-            return may_ask_again and now >= peer.reported_at + DECLINED_SECONDS and self._open_offers[peer] < preferred
+            # With a stale report, the peer may have no runs at all, but it cannot take more than `preferred` offers.
+            is_report_stale = now >= peer.reported_at + DECLINED_SECONDS
+            return may_ask_again and is_report_stale and self._open_offers[peer] < preferred
 
-        def load(peer: Peer) -> tuple[float, float]:
-            # Among the peers that had no room, the one with the oldest report is the most likely to have some now.
-            has_room = peer.free and peer.runs < preferred
-            return (peer.runs if has_room else preferred) + self._open_offers[peer], peer.reported_at
+        def rank(peer: Peer) -> tuple[float, float]:
+            # All peers that had no room count as having `preferred` runs. The time of the report then decides between
+            # them, because the one with the oldest report is the most likely to have room now.
+            had_room = peer.free and peer.runs < preferred
+            assumed_runs = peer.runs if had_room else preferred
+            return assumed_runs + self._open_offers[peer], peer.reported_at
 
-        return min(filter(may_have_room, self._members.ready()), key=load, default=None)
+        return min(filter(may_have_room, self._members.ready()), key=rank, default=None)
 
 
 def _grant_of(offer: asyncio.Task[Grant | None]) -> Grant | None:

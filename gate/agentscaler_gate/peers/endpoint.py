@@ -26,7 +26,8 @@ from agentscaler_gate.peers.discovery import Discovery
 from agentscaler_gate.peers.members import Members, State
 from agentscaler_gate.peers.protocol import Call, Offer, Reply
 from agentscaler_gate.peers.reservations import Reservations
-from agentscaler_gate.peers.sessions import Session, Sessions
+from agentscaler_gate.peers.session_keys import Session
+from agentscaler_gate.peers.sessions import Sessions
 
 
 class Endpoint:
@@ -68,7 +69,7 @@ class Endpoint:
         """Return the response to a call or to an unknown key. Return None for a request that the proxy handles."""
         call = protocol.CALLS.get(request.path) if request.method == protocol.METHOD else None
         key = request.headers.get(protocol.KEY)
-        if call is None and key is None:
+        if call is None and key is None:  # a client's request
             return None
         subject = request.headers.get(protocol.SUBJECT, "")
         own_id = self._members.own_id
@@ -76,19 +77,22 @@ class Endpoint:
             known = self._discovery.greeted(subject, request.remote or "")
             return _response(Reply(own_id, knows_sender=known, leaving=self._status().leaving))
         if key is None or (sender := self._members.with_id(protocol.digest(key))) is None:
-            rejection = _response(Reply(own_id, knows_sender=False))
-            rejection.set_status(403)
-            rejection.headers[protocol.REFUSED] = own_id
-            return rejection
+            return _unknown_key_response(own_id)
         if call is None:  # a forwarded request from a known peer
             return None
-        if call is Call.RELEASE:
-            if subject == protocol.LEAVING:
-                sender.leaving = True
-        elif self._may_have_worker(call, subject) and not self._sessions.owns(Session(subject)):
-            # The reply may attract a new run or session to this pod, so first check that the agent still listens.
+        if call is Call.RELEASE and subject == protocol.LEAVING:  # the sender's agent is about to stop
+            sender.leaving = True
+        # An idle gate does not notice that its agent has exited, so it checks before it asks for more work.
+        if self._may_attract_work(call, subject):
             await self._confirm_agent()
         return _response(self._reply(call, subject, request.headers.get(protocol.USUAL, "")))
+
+    def _may_attract_work(self, call: Call, subject: str) -> bool:
+        """Return whether the reply could bring a new run or a new session to this pod."""
+        if call is Call.RELEASE:
+            return False
+        # The requests of a session that this pod owns come here whatever the reply says about its workers.
+        return self._may_have_worker(call, subject) and not self._sessions.owns(Session(subject))
 
     def _may_have_worker(self, call: Call, subject: str) -> bool:
         """Return whether this pod could have a worker for the sender.
@@ -102,14 +106,17 @@ class Endpoint:
             return self._takes_runs()
         return self._status().free
 
-    def _reply(self, call: Call, subject: str, usual: str) -> Reply:
-        """Carry out a call of a known peer. The reply describes this gate as it is afterwards."""
+    def _reply(self, call: Call, subject: str, usual_duration: str) -> Reply:
+        """Carry out a call of a known peer. The reply describes this gate as it is afterwards.
+
+        With an offer, `usual_duration` says how long such runs take in the sender's pod.
+        """
         if call is Call.LOCATE:
             return self._list_peers() if subject == protocol.PEERS else self._describe_session(Session(subject))
         ticket = ""
         if call is Call.RELEASE:
             self._reservations.release(subject)
-        elif call is Call.OFFER and self._may_have_worker(call, subject) and self._keeps_pace(usual):
+        elif call is Call.OFFER and self._may_have_worker(call, subject) and self._keeps_pace(usual_duration):
             offer = Offer.decode(subject)
             fewer_than = math.inf if offer.fewer_than is None else offer.fewer_than
             ticket = self._reservations.reserve(fewer_than, offer.client, has_batch=offer.has_batch)
@@ -118,12 +125,22 @@ class Endpoint:
     def _list_peers(self) -> Reply:
         """Name the peers that may own sessions, so that a starting gate can meet them."""
         now = time.monotonic()
+        # A peer in doubt does not respond, but may only be restarting.
         alive = (peer for peer in self._members if peer.state in (State.READY, State.PENDING) or peer.in_doubt(now))
         return replace(self._status(), peers=tuple(str(peer.address) for peer in alive if not peer.leaving))
 
     def _describe_session(self, session: Session) -> Reply:
+        """Say whether this pod owns a session. It is *unconfirmed* if that is known only from before a restart."""
         unconfirmed = self._sessions.is_unconfirmed(session)
         return replace(self._status(), owns=unconfirmed or self._sessions.owns(session), unconfirmed=unconfirmed)
+
+
+def _unknown_key_response(own_id: str) -> web.Response:
+    """Return a 403 with a header that tells the sender that it comes from this gate, and not from the agent."""
+    response = _response(Reply(own_id, knows_sender=False))
+    response.set_status(403)
+    response.headers[protocol.REFUSED] = own_id
+    return response
 
 
 def _response(reply: Reply) -> web.Response:

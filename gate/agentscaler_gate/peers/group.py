@@ -32,7 +32,8 @@ from agentscaler_gate.peers.protocol import LEAVING, Call, Forwarded, Reply, dig
 from agentscaler_gate.peers.readiness import Readiness
 from agentscaler_gate.peers.reservations import Reservations
 from agentscaler_gate.peers.scout import Scout
-from agentscaler_gate.peers.sessions import Session, Sessions, handle_key
+from agentscaler_gate.peers.session_keys import Session, handle_key
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_gate.protocols import handles
 from agentscaler_gate.transport.address import Address
@@ -60,8 +61,21 @@ class Group:
         runtime: Holds the workers and the queue.
         agent: The agent of this pod.
         sessions: The sessions of this pod.
-        work: The work of this pod's agent.
+        work: Knows how long the runs in this pod take.
         session_drain_seconds: How long a drain waits for sessions at most.
+
+    Attributes:
+        affinity: Tells whether a run may leave this pod.
+        discovery: Finds the peers.
+        early_offers: Looks for a better pod for a run that could start here.
+        endpoint: Replies to the control messages of peers.
+        link: Sends control messages and clients' requests to peers.
+        locator: Finds the pod of a session.
+        metrics: The metrics of the shared queue.
+        obligations: The forwarded runs and the sessions for which a drain waits.
+        offers: Looks for free workers in other pods for the queued runs.
+        pace: Notices if this pod's agent ends its runs suspiciously soon.
+        readiness: Follows the agent's readiness probe.
     """
 
     def __init__(
@@ -75,7 +89,7 @@ class Group:
         work: Work,
         session_drain_seconds: float,
     ) -> None:
-        key = secrets.token_hex(32)
+        key = secrets.token_hex(32)  # this gate's secret, whose hash is its public ID
         self._runtime = runtime
         self._agent = agent
         self._left = False
@@ -85,7 +99,7 @@ class Group:
         tasks = Tasks()
         self._tasks = tasks
         self._reservations = Reservations(runtime)
-        self._health = Health()
+        self._health = Health()  # of this pod's own runs
         self.pace = Pace()
         self.readiness = Readiness()
         link = Link(key, members)
@@ -102,7 +116,7 @@ class Group:
             keeps_pace=self.pace.admits,
             confirm_agent=agent.confirm,
         )
-        self.locator = Locator(sessions, members, link, tasks, self._accepting)
+        self.locator = Locator(sessions, members, link, tasks, self._is_in_service)
         self.obligations = Obligations(sessions, session_drain_seconds, lambda: runtime.draining_since)
         self.metrics = PeerMetrics(runtime.metrics.registry, members, lambda: discovery.failing)
         self.metrics.forwarded_runs.set_function(lambda: self.obligations.forwarded_runs)
@@ -118,7 +132,7 @@ class Group:
         )
         # The role of the scout passes to another pod after each *horizon*, a period that the operator sets for its
         # measurements. The default is 60 s.
-        self._scout = Scout(members, lambda: runtime.settings.measurement.horizon_seconds, self._accepting)
+        self._scout = Scout(members, lambda: runtime.settings.measurement.horizon_seconds, self._is_in_service)
         self.early_offers = EarlyOffers(runtime, members, self.offers, tasks, self._scout)
         link.on_change = self._on_peer_changed
 
@@ -127,7 +141,8 @@ class Group:
 
     async def __aexit__(self, *_: object) -> None:
         await self._agent.confirm()
-        if not self._agent.listens:  # otherwise only the gate may be restarting, and the sessions continue
+        # If the agent still listens, only the gate may be restarting. The sessions then continue, and peers must wait.
+        if not self._agent.listens:
             await self.leave()
         await self._tasks.stop()
         await self.link.close()
@@ -140,7 +155,8 @@ class Group:
     @property
     def has_left(self) -> bool:
         """Whether the gate has announced that its agent stops, and its drain has not been canceled since."""
-        self._left &= not self._runtime.ready
+        is_draining = not self._runtime.ready
+        self._left = self._left and is_draining  # a canceled drain withdraws the announcement
         return self._left
 
     async def leave(self) -> None:
@@ -148,7 +164,8 @@ class Group:
         if self.has_left:
             return
         self._left = True
-        if calls := [self._tasks.start(self.link.call(each, Call.RELEASE, LEAVING)) for each in self._members.ready()]:
+        calls = [self._tasks.start(self.link.call(peer, Call.RELEASE, LEAVING)) for peer in self._members.ready()]
+        if calls:
             await asyncio.wait(calls, timeout=_LEAVE_SECONDS)
 
     @property
@@ -195,12 +212,16 @@ class Group:
             return await self.locator.locate(session)
         # MCP's `initialize` creates a session, which then stays in that pod. The request never waits in the queue, from
         # which it could move to a peer. If this pod is full, the gate must therefore choose another one now.
-        if len(messages) == 1 and messages[0].method == "initialize" and not self.is_free:
+        creates_session = len(messages) == 1 and messages[0].method == "initialize"
+        if creates_session and not self.is_free:
             return await self.locator.better_pod()
         return None
 
     def receive_run(self, forwarded: Forwarded) -> Admission:
-        """Return the admission of a run from a peer. The caller must pass it to `Runtime.run` without delay."""
+        """Return how a run from a peer enters the queue: with its earlier wait, and the worker reserved for it.
+
+        The caller must pass the result to `Runtime.run` without delay, because nothing else releases that worker.
+        """
         self.metrics.runs.labels("received").inc()
         return Admission(forwarded.waited_seconds, reserved=self._reservations.claim(forwarded.ticket))
 
@@ -212,27 +233,29 @@ class Group:
                 return
             await asyncio.sleep(_POLL_SECONDS)
 
-    def _pause_scout_if_refused(self, gate: str, status: int | None) -> None:
+    def _pause_scout_if_refused(self, gate_id: str, status: int | None) -> None:
         # The scout gets new runs until it has enough of them. If its agent refuses runs at once, it never has enough,
         # so it would attract and fail every new run.
-        if status in REFUSAL_STATUSES and self._runtime.settings.workers.trial_concurrent is not None:
-            self._scout.pause(gate)
+        has_scout = self._runtime.settings.workers.trial_concurrent is not None
+        if status in REFUSAL_STATUSES and has_scout:
+            self._scout.pause(gate_id)
 
     def _takes_runs(self) -> bool:
-        """Return whether this pod may take the runs of peers: it is accepting, and its own runs do not keep failing."""
-        return self._accepting() and self._health.takes_runs(time.monotonic())
+        """Return whether this pod may take the runs of peers: it is in service, and its runs do not keep failing."""
+        return self._is_in_service() and self._health.takes_runs(time.monotonic())
 
-    def _accepting(self) -> bool:
+    def _is_in_service(self) -> bool:
         """Return whether the pod is not draining, its agent listens and is ready, and the gate has met its peers."""
         return self._runtime.ready and self._agent.listens and self.readiness.ready and self.discovery.introduced
 
     def _status(self) -> Reply:
+        """Describe this gate for a reply to a peer."""
         runs = self._runtime.running + self._runtime.limiter.waiting
         return Reply(
-            self._members.own_id, accepting=self._accepting(), free=self.is_free, runs=runs, leaving=self.has_left
+            self._members.own_id, accepting=self._is_in_service(), free=self.is_free, runs=runs, leaving=self.has_left
         )
 
     def _on_peer_changed(self, peer: Peer) -> None:
         self.discovery.wake()
-        if peer.state is State.READY:
+        if peer.state is State.READY:  # a new or recovered pod probably has free workers
             self.offers.prefer(peer)

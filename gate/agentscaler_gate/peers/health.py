@@ -49,6 +49,7 @@ class Health:
     """The duration of the next ejection."""
     _ejected_until: float = -math.inf
     _succeeded_at: float = -math.inf
+    """When a run last succeeded, or its response began well."""
 
     def record(self, *, succeeded: bool, now: float) -> bool:
         """Record the result of a run, and return whether it has ejected the pod."""
@@ -59,6 +60,7 @@ class Health:
             self._ejected_until = -math.inf
             return False
         self._failures += 1
+        # Runs that were sent before an ejection can still fail during it. They must not extend it.
         if self._failures < MAX_FAILURES or now < self._ejected_until:
             return False
         self._ejected_until = now + self._ejection_seconds

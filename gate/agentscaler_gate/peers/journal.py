@@ -26,7 +26,10 @@ MAX_LINES: Final = 60_000
 """The size at which the file is rewritten. The distance to `KEPT_LINES` keeps rewrites rare."""
 KEPT_LINES: Final = 50_000
 """The most keys that a rewrite keeps. That is enough for the 45,000 that the tables of `sessions` can hold."""
+_MAX_LINE_LENGTH: Final = 64
+"""More characters than any key has. Together with `MAX_LINES`, it bounds how much of the file is read."""
 _LINE: Final = re.compile(r"[a-z]+:[0-9a-f]{32}")
+"""A valid key. Other lines, such as one that a crash has cut off, are ignored."""
 
 log = logging.getLogger(__name__)
 
@@ -41,18 +44,18 @@ class Journal:
 
     def __init__(self, identity: str, directory: Path = DIRECTORY) -> None:
         self._path = directory / f"agentscaler-sessions-{digest(socket.gethostname() + identity)}"
-        self._lines = 0
+        self._line_count = 0
         self._disabled = False
 
     def read(self) -> list[str]:
         """Return the keys that earlier processes have recorded, the oldest first."""
         try:
             with self._open("r") as file:
-                lines = file.read(64 * MAX_LINES).splitlines()
+                lines = file.read(_MAX_LINE_LENGTH * MAX_LINES).splitlines()
         except OSError:
             return []
-        self._lines = len(lines)
-        return [each for each in lines if _LINE.fullmatch(each)]
+        self._line_count = len(lines)
+        return [line for line in lines if _LINE.fullmatch(line)]
 
     def add(self, key: str, all_keys: Callable[[], Sequence[str]]) -> None:
         """Record a key. A file that has grown too long is replaced by `all_keys`, which has the newest last."""
@@ -60,13 +63,13 @@ class Journal:
             return
         try:
             with self._open("a") as file:
-                keys = [key]
-                if self._lines >= MAX_LINES:
+                lines = [key]
+                if self._line_count >= MAX_LINES:
                     file.truncate(0)
-                    self._lines = 0
-                    keys = [*all_keys()[-KEPT_LINES:], key]
-                file.write("".join(f"{each}\n" for each in keys))
-            self._lines += len(keys)
+                    self._line_count = 0
+                    lines = [*all_keys()[-KEPT_LINES:], key]
+                file.write("".join(f"{line}\n" for line in lines))
+            self._line_count += len(lines)
         except OSError as error:
             self._disabled = True
             log.warning("The gate cannot record its sessions, so a restart of its container would lose them: %s", error)

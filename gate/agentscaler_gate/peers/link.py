@@ -74,9 +74,16 @@ class Link:
         await self._session.close()
 
     async def call(self, peer: Peer, call: Call, subject: str = "", usual: str = "") -> Reply | None:
-        """Make a call. Return None if it fails, or if the peer does not know this gate."""
-        headers = {protocol.SUBJECT: subject} | ({} if call is Call.HELLO else {protocol.KEY: self._key})
-        headers |= {protocol.USUAL: usual} if usual else {}
+        """Make a call. Return None if it fails, or if the peer does not know this gate.
+
+        `subject` is the call's argument. With an offer, `usual` says how long such runs take in this pod.
+        """
+        headers = {protocol.SUBJECT: subject}
+        # A hello can reach any server at a listed address, so it must not reveal this gate's secret key.
+        if call is not Call.HELLO:
+            headers[protocol.KEY] = self._key
+        if usual:
+            headers[protocol.USUAL] = usual
         url = f"http://{peer.address}{call}"
         result: Reply | Failure
         try:
@@ -84,10 +91,7 @@ class Link:
                 asyncio.timeout(CALL_SECONDS),
                 self._session.request(protocol.METHOD, url, headers=headers, allow_redirects=False) as response,
             ):
-                # A gate's reply has a small, stated length. Any other body is from some other server, and is not read.
-                short = (response.content_length or 0) in range(1, protocol.MAX_REPLY_BYTES)
-                failure = Failure.SILENT if response.status in _OVERLOADED else Failure.FOREIGN
-                result = (Reply.decode(await response.read()) if short else None) or failure
+                result = await _read_reply(response)
         except (ClientError, OSError) as error:
             result = _failure(error)
         self._record(peer, result)
@@ -115,7 +119,8 @@ class Link:
             raise NotSentError from error
         if opened.status == 403 and protocol.REFUSED in opened.headers:
             async with opened:
-                self._record(peer, Reply(opened.headers[protocol.REFUSED], knows_sender=False))
+                refusing_gate_id = opened.headers[protocol.REFUSED]
+                self._record(peer, Reply(refusing_gate_id, knows_sender=False))
                 raise RefusedError
         return opened
 
@@ -123,9 +128,19 @@ class Link:
         before = peer.state
         self._members.record(peer, result, time.monotonic())
         if peer.state is not before:
-            if self._members.at(peer.address) is peer and peer.state in _MESSAGES:
+            is_still_member = self._members.at(peer.address) is peer  # not so if it was this gate's own address
+            if is_still_member and peer.state in _MESSAGES:
                 log.info(_MESSAGES[peer.state], peer.address)
             self.on_change(peer)
+
+
+async def _read_reply(response: ClientResponse) -> Reply | Failure:
+    """Return the reply in a response. Without one, the status tells whether a gate may still be at that address."""
+    # A gate's reply has a small, stated length. Any other body is from some other server, and is not read.
+    may_be_reply = (response.content_length or 0) in range(1, protocol.MAX_REPLY_BYTES)
+    if may_be_reply and (reply := Reply.decode(await response.read())) is not None:
+        return reply
+    return Failure.SILENT if response.status in _OVERLOADED else Failure.FOREIGN
 
 
 def _failure(error: Exception) -> Failure:

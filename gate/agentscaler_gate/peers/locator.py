@@ -27,7 +27,8 @@ from typing import Final
 from agentscaler_gate.peers.link import CALL_SECONDS, Link
 from agentscaler_gate.peers.members import Members, Peer, State
 from agentscaler_gate.peers.protocol import Call, Reply, digest
-from agentscaler_gate.peers.sessions import Session, Sessions, SessionType
+from agentscaler_gate.peers.session_keys import Session, SessionType
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.peers.tasks import Tasks
 
 HOLD_SECONDS: Final = 20.0
@@ -53,7 +54,7 @@ def place(session: Session, gates: Iterable[str]) -> str:
 
     Two gates with slightly different lists of IDs still agree, unless the winner is missing from one list.
     """
-    return max(gates, key=lambda gate: digest(gate + session), default="")
+    return max(gates, key=lambda gate_id: digest(gate_id + session), default="")
 
 
 class Locator:
@@ -102,8 +103,9 @@ class Locator:
             elif unasked := [peer for peer in self._members.ready() if peer not in replies]:
                 # No owner is known, so ask the peers. If one confirms, the next pass returns it.
                 await self._ask_for_owner(unasked, session, replies)
-            elif self._members.complete and (earlier_owners := self._owners_before_restart(session, replies)):
-                # No gate confirms, but some owned the session before they restarted. Their agents may still have it.
+            elif self._members.introduced and (earlier_owners := self._owners_before_restart(session, replies)):
+                # No gate confirms, but some owned the session before they restarted. Their agents may still have it. A
+                # starting gate that has not yet met all peers skips this, because one of those may be the owner now.
                 return self._choose(session, earlier_owners)
             elif self._must_wait_for_doubtful_peers(session):
                 # All ready peers have denied it, but a peer that cannot be asked may own the session.
@@ -137,8 +139,10 @@ class Locator:
             seconds = CALL_SECONDS
         sampled = random.sample(healthy, peers_to_ask)
         replies: dict[Peer, Reply] = {}
-        await self._ask(sampled, "", replies, enough=lambda reply: reply.free, seconds=seconds)
+        no_session = ""  # every reply also says whether the peer has a free worker, and only that matters here
+        await self._ask(sampled, no_session, replies, enough=lambda reply: reply.free, seconds=seconds)
         usable = [peer for peer, reply in replies.items() if reply.free]
+        # A full peer is no better than this pod, unless this pod cannot take the session at all.
         if not usable and not self._accepting():
             usable = [peer for peer, reply in replies.items() if reply.accepting]
         return random.choice(usable) if usable else None  # noqa: S311 (it only spreads load)
@@ -152,6 +156,7 @@ class Locator:
         self._owners.pop(session, None)
         if session.kind != SessionType.CUSTOM:
             return None  # the agent's own 404 tells the client to start a new session
+        # The candidates are the gates that would take a new session, by ID. None stands for this gate.
         gates: dict[str, Peer | None] = {self._members.own_id: None} if self._accepting() else {}
         gates |= {peer.id: peer for peer, reply in replies.items() if reply.accepting and peer.state is State.READY}
         return self._choose(session, gates)
@@ -172,11 +177,12 @@ class Locator:
         """Return the peers in doubt. None stands for those that this gate has yet to meet."""
         now = time.monotonic()
         peers: set[Peer | None] = {peer for peer in self._members if peer.in_doubt(now)}
-        return peers if self._members.complete else peers | {None}
+        return peers if self._members.introduced else peers | {None}
 
     async def _wait_until_a_doubt_ends(self, deadline: float) -> None:
         before = self._peers_in_doubt()
-        while self._peers_in_doubt().issuperset(before) and time.monotonic() < deadline:  # noqa: ASYNC110 (doubt also ends with time)
+        # This polls, because a doubt can also end just by the passing of time.
+        while self._peers_in_doubt().issuperset(before) and time.monotonic() < deadline:  # noqa: ASYNC110
             await asyncio.sleep(_POLL_SECONDS)
 
     async def _ask(
@@ -188,11 +194,15 @@ class Locator:
         enough: Callable[[Reply], bool],
         seconds: float | None = None,
     ) -> None:
-        """Add the peers' replies to `replies`, until one is enough or all calls have ended."""
+        """Ask peers about the session in `subject`, and add their replies to `replies`.
+
+        It returns as soon as one reply is `enough`, all calls have ended, or `seconds` have passed.
+        """
         is_still_needed = True
 
         async def ask(peer: Peer) -> bool:
             async with self._call_slots:
+                # While this call waited for a slot, another peer may have answered, or this one may have failed.
                 if not is_still_needed or peer.state is not State.READY:
                     return False
                 reply = await self._link.call(peer, Call.LOCATE, subject)
@@ -213,4 +223,5 @@ class Locator:
 
 
 def _confirms_ownership(reply: Reply) -> bool:
+    """Return whether a peer owns the session now, and does not only remember it from before its gate restarted."""
     return reply.owns and not reply.unconfirmed

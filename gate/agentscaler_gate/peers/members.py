@@ -74,16 +74,17 @@ class Peer:
 
     Attributes:
         address: Its IP address and port.
-        listed_at: When the list last contained it.
-        listed: Whether the latest list contains it.
-        in_list: Whether any complete list has contained it. DNS may not show a new pod yet.
+        listed_at: When it was last found to belong to the group.
+        listed: False while the latest resolution of the list lacks it.
+        was_resolved: Whether any resolution of the list has contained it. If not, the gate has found it in another way,
+            and DNS may just not show the new pod yet.
         id: The ID of the gate that last responded there, or an empty string.
         state: The result of the last call.
         doubt_until: Until when it may own sessions although it cannot be asked.
         leaving: Whether it has announced that its agent stops.
         health: The results of the runs that it took from this gate's queue.
-        check_at: When the next hello is due.
-        checked_at: When the last hello was sent.
+        next_hello_at: When the next hello is due. Infinity if none is scheduled.
+        last_hello_at: When the last hello was sent.
         failures: Number of calls in a row that did not show it ready.
         runs: The number of runs that it last reported.
         free: Whether it had a free worker then. A new gate is assumed to be idle.
@@ -93,22 +94,22 @@ class Peer:
     address: Address
     listed_at: float
     listed: bool = True
-    in_list: bool = False
+    was_resolved: bool = False
     id: str = ""
     state: State = State.PENDING
     doubt_until: float = -math.inf
     leaving: bool = False
     health: Health = field(default_factory=Health)
-    check_at: float = -math.inf
-    checked_at: float = -math.inf
+    next_hello_at: float = -math.inf
+    last_hello_at: float = -math.inf
     failures: int = 0
     runs: int = 0
     free: bool = True
     reported_at: float = -math.inf
 
-    def check_soon(self) -> None:
+    def send_hello_soon(self) -> None:
         """Bring the next hello forward. Any client can cause this, so hellos stay a minimum time apart."""
-        self.check_at = min(self.check_at, self.checked_at + _FIRST_RETRY_SECONDS)
+        self.next_hello_at = min(self.next_hello_at, self.last_hello_at + _FIRST_RETRY_SECONDS)
 
     def in_doubt(self, now: float) -> bool:
         """Return whether the peer may own sessions although it cannot be asked."""
@@ -119,12 +120,12 @@ class Members:
     """All peers. The gate's own address is recognized by its ID and left out.
 
     Attributes:
-        complete: Whether the gate has met the peers that were there before it. Later ones own no session at first.
+        introduced: Whether the gate has met the peers that were there before it. Later ones own no session at first.
     """
 
     def __init__(self, own_id: str) -> None:
         self.own_id = own_id
-        self.complete = False
+        self.introduced = False
         self._peers: dict[Address, Peer] = {}
         self._own_addresses: set[Address] = set()
 
@@ -144,36 +145,37 @@ class Members:
         """Return the peer at an address."""
         return self._peers.get(address)
 
-    def with_id(self, gate: str) -> Peer | None:
-        """Return the peer with an ID."""
-        return next((peer for peer in self._peers.values() if gate and peer.id == gate), None)
+    def with_id(self, gate_id: str) -> Peer | None:
+        """Return the peer with an ID. An empty ID matches none, although peers that have not replied yet have it."""
+        return next((peer for peer in self._peers.values() if gate_id and peer.id == gate_id), None)
 
     def add(self, address: Address, now: float) -> None:
         """Record that an address belongs to the group."""
         if address not in self._own_addresses:
             # A peer that was there before this gate may own sessions, so it is in doubt until it replies.
-            doubt_until = -math.inf if self.complete else now + LOST_SECONDS
+            doubt_until = -math.inf if self.introduced else now + LOST_SECONDS
             peer = self._peers.setdefault(address, Peer(address, now, doubt_until=doubt_until))
             peer.listed = True
             peer.listed_at = now
 
     def replace(self, addresses: Collection[Address], now: float) -> None:
-        """Apply a complete list. A peer that is missing from it stays for a while if it still responds."""
+        """Apply a new resolution of the list. A peer that is missing from it stays for a while if it still responds."""
         for address in addresses:
             self.add(address, now)
         for peer in self:
             if peer.address in addresses:
-                peer.in_list = True
+                peer.was_resolved = True
             else:
                 self._handle_unlisted(peer, now)
 
     def _handle_unlisted(self, peer: Peer, now: float) -> None:
-        """Check a peer that the latest list lacks, and remove it once it cannot own sessions or is long unlisted."""
+        """Handle a peer that the latest list lacks. Remove it once it cannot own sessions or is long unlisted."""
+        # Either the pod has terminated, or the DNS answer is out of date. A hello shows which.
         if peer.listed:
             peer.listed = False
-            peer.check_soon()
+            peer.send_hello_soon()
         is_gone = peer.state in {State.UNREACHABLE, State.INCOMPATIBLE}
-        if is_gone:
+        if is_gone:  # DNS and the failed calls agree, so the long doubt for a silent peer is not needed
             peer.doubt_until = min(peer.doubt_until, now + RESTART_SECONDS)
         is_long_unlisted = now - peer.listed_at > UNLISTED_SECONDS
         if (is_gone and not peer.in_doubt(now)) or is_long_unlisted:
@@ -190,7 +192,7 @@ class Members:
             return
         # Assume that a ready peer is lost. The branches below end or shorten this doubt if the result shows more.
         if peer.state is State.READY:
-            peer.doubt_until = now + LOST_SECONDS  # unless the result shows that it is still ready
+            peer.doubt_until = now + LOST_SECONDS
         if isinstance(result, Failure):
             _record_failure(peer, result, now)
         elif result.id == self.own_id:
@@ -217,7 +219,7 @@ class Members:
 
 
 def _record_failure(peer: Peer, failure: Failure, now: float) -> None:
-    if failure is Failure.FOREIGN:
+    if failure is Failure.FOREIGN:  # another server has replaced the gate, if there was one
         peer.id = ""
     # No gate runs at the address now. If one has replied there before, it may be restarting, so a short doubt remains.
     # A gate that has never replied is only starting, and owns no session.
@@ -229,12 +231,13 @@ def _record_failure(peer: Peer, failure: Failure, now: float) -> None:
 def _address_was_reused(peer: Peer, reply: Reply) -> bool:
     """Return whether another pod now has the address of a peer that has left the group."""
     has_new_id = peer.id not in {"", reply.id}
-    has_left_group = not peer.listed and (peer.leaving or peer.in_list)
+    # A new pod is also missing from DNS at first. So the peer must have announced its end, or have been in DNS before.
+    has_left_group = not peer.listed and (peer.leaving or peer.was_resolved)
     return has_new_id and has_left_group
 
 
 def _record_ready(peer: Peer, reply: Reply, now: float) -> None:
-    if reply.runs is not None:
+    if reply.runs is not None:  # the reply to a hello, or from an older gate, reports no load
         peer.runs = reply.runs
         peer.free = reply.free
         peer.reported_at = now
@@ -242,13 +245,13 @@ def _record_ready(peer: Peer, reply: Reply, now: float) -> None:
     peer.state = State.READY
     peer.doubt_until = -math.inf
     peer.failures = 0
-    peer.check_at = math.inf
+    peer.next_hello_at = math.inf
     peer.leaving = reply.leaving
 
 
 def _schedule_retry(peer: Peer, state: State, now: float) -> None:
     """Put a peer into a state other than ready, and schedule its next hello with exponential backoff."""
-    if state is not peer.state:
+    if state is not peer.state:  # the backoff begins again in each state
         peer.failures = 0
     if state is State.INCOMPATIBLE:
         first_seconds = _MAX_RETRY_SECONDS
@@ -257,5 +260,6 @@ def _schedule_retry(peer: Peer, state: State, now: float) -> None:
         first_seconds = _FIRST_RETRY_SECONDS
         longest_seconds = _MAX_RETRY_SECONDS
     peer.state = state
-    peer.check_at = now + min(longest_seconds, first_seconds * 2 ** min(peer.failures, _MAX_DOUBLINGS))
+    doublings = min(peer.failures, _MAX_DOUBLINGS)
+    peer.next_hello_at = now + min(longest_seconds, first_seconds * 2**doublings)
     peer.failures += 1

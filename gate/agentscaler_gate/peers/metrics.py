@@ -44,4 +44,4 @@ class PeerMetrics:
 
 
 def _count(members: Members, state: State) -> int:
-    return sum(each.state is state for each in members)
+    return sum(peer.state is state for peer in members)

@@ -18,9 +18,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-import random
 import time
-from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final
@@ -29,6 +27,7 @@ from agentscaler_gate.peers.health import is_success
 from agentscaler_gate.peers.link import Link
 from agentscaler_gate.peers.members import Members, Peer, State
 from agentscaler_gate.peers.metrics import PeerMetrics
+from agentscaler_gate.peers.offer_order import OfferOrder
 from agentscaler_gate.peers.protocol import Call, Offer, Reply
 from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_runtime.limiter import WorkerLimiter
@@ -98,17 +97,12 @@ class Offers:
     ) -> None:
         self._usual = usual
         self._longest_run = longest_run
-        self._preferred = preferred
         self._limiter = limiter
-        self._members = members
+        self._order = OfferOrder(members, preferred)
         self._link = link
         self._tasks = tasks
         self._metrics = metrics
         self._run_was_queued = asyncio.Event()
-        self._rotation: deque[Peer] = deque()
-        """The peers that are left in the current pass through all of them."""
-        self._promising: list[Peer] = []
-        """The peers that are likely to have free workers, with the latest addition first."""
         self._awaiting_reply: set[Peer] = set()
         """The peers with an offer in progress. They get no second one meanwhile."""
 
@@ -119,11 +113,11 @@ class Offers:
 
     def prefer(self, peer: Peer) -> None:
         """Ask a peer first, because it is likely to have free workers."""
-        others = [other for other in self._promising if other is not peer and other.state is State.READY]
-        self._promising = [peer, *others]
+        self._order.mark_promising(peer)
 
     def is_healthy(self, peer: Peer) -> bool:
-        """Return whether a peer may get offers."""
+        """Return whether a peer may get offers, which it may not if its runs keep failing or it seems to hang."""
+        # The longest run takes time to compute, and matters only while the peer has a run without a response.
         longest_run_seconds = self._longest_run() if peer.health.unanswered else math.inf
         return peer.health.takes_runs(time.monotonic(), longest_run_seconds)
 
@@ -149,8 +143,11 @@ class Offers:
         return answered
 
     def ended(self, peer: Peer, succeeded: bool | None) -> None:
-        """Record the outcome of a run at a peer. None says nothing about the peer."""
-        if succeeded is not None and peer.health.record(succeeded=succeeded, now=time.monotonic()):
+        """Record the outcome of a run at a peer. `succeeded` is None if the outcome says nothing about the peer."""
+        if succeeded is None:
+            return
+        has_lost_offers = peer.health.record(succeeded=succeeded, now=time.monotonic())
+        if has_lost_offers:
             self._metrics.ejections.inc()
             log.warning("Runs fail in the pod at %s, so it gets no offers for a while.", peer.address)
 
@@ -188,18 +185,15 @@ class Offers:
         while len(tried) < PEERS_PER_ROUND and self._limiter.has_movable and (peer := self._next_peer(tried)):
             tried.add(peer)
             self._awaiting_reply.add(peer)
-            if peer in self._promising:
-                self._promising.remove(peer)
+            self._order.asked(peer)
+            # After the timeout, the offer continues in the background while the next peer is asked.
             done, _ = await asyncio.wait([self._tasks.start(self._offer(peer))], timeout=_REPLY_SECONDS)
             if any(offer.exception() is None and offer.result() for offer in done):
                 return True
         return False
 
     def _next_peer(self, tried: set[Peer]) -> Peer | None:
-        """Return the peer to ask next: the least loaded of the promising peers, or else the next of all peers.
-
-        A peer is *promising* if it has just become ready, or had another free worker when it last accepted a run.
-        """
+        """Return the peer to ask next, given those that this round has asked."""
 
         def usable(peer: Peer) -> bool:
             return (
@@ -209,22 +203,7 @@ class Offers:
                 and self.is_healthy(peer)
             )
 
-        best = min(filter(usable, self._promising), key=lambda each: each.runs, default=None)
-        if best is not None and (tried or best.runs < self._preferred()):
-            return best
-        # There is no promising peer, or the best one already has the preferred number of runs. In the second case, the
-        # round's first offer goes to another peer, which may have fewer runs.
-        return self._next_in_rotation(lambda each: usable(each) and each not in self._promising) or best
-
-    def _next_in_rotation(self, usable: Callable[[Peer], bool]) -> Peer | None:
-        """Go through the peers in random order, so that a single free one is found within one pass."""
-        for _ in range(2):  # the rest of the current pass, and then a new one
-            while self._rotation:
-                if usable(peer := self._rotation.popleft()):
-                    return peer
-            ready = self._members.ready()
-            self._rotation.extend(random.sample(ready, len(ready)))
-        return None
+        return self._order.next(usable, is_first_try=not tried)
 
     async def _offer(self, peer: Peer) -> bool:
         """Make an offer to a peer, and hand a run over if it accepts. Return whether it has accepted."""
@@ -237,7 +216,7 @@ class Offers:
         grant = Grant(peer, reply.ticket)
         if not self._limiter.hand_over(grant, client):  # a local worker was faster, or the client left
             self.release(grant)
-        elif reply.free:
+        elif reply.free:  # it has another free worker
             self.prefer(peer)
         return True
 
@@ -254,6 +233,7 @@ class Offers:
             reply = await self.ask(peer, client=client, route=waiter.admission.route)
             asked_for.append(client)
             declined_despite_free_worker = reply is not None and not reply.ticket and reply.free
-            if not client or not declined_despite_free_worker or len(asked_for) == _CLIENTS_PER_PEER:
+            may_accept_another_client = bool(client) and declined_despite_free_worker
+            if not may_accept_another_client or len(asked_for) == _CLIENTS_PER_PEER:
                 return reply, client
         return None, ""

@@ -34,6 +34,8 @@ _EARLY_SHARE: Final = 0.25
 """A run has ended early if it took less than this share of the usual time. A higher share would suspect sound pods."""
 _MAX_EARLY_SECONDS: Final = 10.0
 """A run that lasts this long has never ended early. A failing run ends sooner, even after the retries of an SDK."""
+_COMPARED_RUNS: Final = MAX_FAILURES
+"""This many runs in a row must have ended early. As many runs with an error status also stop a pod's offers."""
 _MAX_ROUTES: Final = 256
 """The most routes that are remembered. Clients choose the paths, so the table needs a bound."""
 
@@ -77,8 +79,8 @@ class Pace:
     def usual(self, route: str) -> str:
         """Return a route's median duration as `KEY;SECONDS`, for a peer's `admits`. It is empty without any run.
 
-        Until enough runs have ended, those in flight count as infinitely long. Quick failures end first, and would
-        otherwise set the median of a new pod.
+        It is the median of the latest `SAMPLES` runs. Until that many have ended, those in flight count as infinitely
+        long. Quick failures end first, and would otherwise set the median of a new pod.
         """
         key = _key(route)
         history = self._routes.get(key) or _RouteHistory()
@@ -95,12 +97,13 @@ class Pace:
         try:
             history = self._routes[key]
             usual_seconds = float(number)
-        except (KeyError, ValueError):
+        except (KeyError, ValueError):  # this pod has had no run of the route, or the sender states no duration
             return True
         now = self._clock()
-        if usual_seconds < QUICK_SECONDS or len(history.durations) < MAX_FAILURES:
-            return True  # there is too little to compare
-        latest_durations = list(history.durations)[-MAX_FAILURES:]
+        # If the route's runs are quick in every pod, ending soon is no sign of a failure.
+        if usual_seconds < QUICK_SECONDS or len(history.durations) < _COMPARED_RUNS:
+            return True
+        latest_durations = list(history.durations)[-_COMPARED_RUNS:]
         oldest_open_seconds = now - next(iter(history.open_starts), now)
         early_below_seconds = min(_EARLY_SHARE * usual_seconds, _MAX_EARLY_SECONDS)
         # One recent or open run that has lasted long enough shows that the agent does real work.

@@ -23,6 +23,7 @@ from enum import StrEnum
 from typing import Final
 
 VERSION: Final = 1
+"""The version of the protocol. A gate ignores replies with another one, so new fields must be optional."""
 METHOD: Final = "OPTIONS"
 KEY: Final = "Agentscaler-Key"
 """Request header with the sender's key. It is sent only to gates that have the sender in their list."""
@@ -35,6 +36,7 @@ USUAL: Final = "Agentscaler-Usual"
 REFUSED: Final = "Agentscaler-Refused"
 """Response header that marks a 403 as the gate's own: it does not know the key, and has forwarded nothing."""
 REQUEST_HEADERS: Final = (KEY, SUBJECT, WAITED)
+"""The headers that a gate adds to a forwarded request. The peer removes them before its agent gets the request."""
 MAX_REPLY_BYTES: Final = 65_536
 """Older gates accept only 1,024 bytes, so only the reply to `PEERS` may be longer than that."""
 PEERS: Final = "peers"
@@ -56,9 +58,10 @@ class Call(StrEnum):
     """Asks whether the peer owns the session in the subject, and whether it would take a new one."""
 
 
-CALLS: Final = {each.value: each for each in Call}
+CALLS: Final = {call.value: call for call in Call}
 _BATCH: Final = ";batch"
 _FLAGS: Final = ("knows_sender", "owns", "accepting", "free", "conditional_offers", "unconfirmed", "leaving")
+"""The boolean fields of `Reply`. One that an older gate does not send is false."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +80,8 @@ class Reply:
         free: Whether it has a free worker and no queue.
         runs: The number of its runs, including queued runs and reserved workers. None in the reply to a hello, and from
             older gates.
-        conditional_offers: Always sent as true. Without it, gates of 0.3.0 would send this gate no early offers.
+        conditional_offers: Says that the gate understands `Offer.fewer_than`. It is always true, and sent only because
+            gates of 0.3.0 check it.
     """
 
     id: str
@@ -104,15 +108,15 @@ class Reply:
         except (ValueError, RecursionError):
             return None
         match value:
-            case {"agentscaler": version, "id": str(gate), "ticket": str(ticket)} if version == VERSION and gate:
+            case {"agentscaler": version, "id": str(gate_id), "ticket": str(ticket)} if version == VERSION and gate_id:
                 runs = value.get("runs")
                 peers = value.get("peers")
                 return cls(
-                    gate,
+                    gate_id,
                     ticket=ticket,
                     runs=runs if type(runs) is int else None,
                     peers=tuple(map(str, peers)) if isinstance(peers, list) else (),
-                    **{each: value.get(each) is True for each in _FLAGS},
+                    **{flag: value.get(flag) is True for flag in _FLAGS},
                 )
         return None
 
@@ -137,13 +141,17 @@ class Offer:
     def encode(self) -> str:
         """Return the subject of the call, such as `4`, `4;CLIENT` or `;CLIENT;batch`."""
         number = "" if self.fewer_than is None else str(self.fewer_than)
-        return number + (self.client and f";{self.client}{_BATCH if self.has_batch else ''}")
+        if not self.client:
+            return number
+        batch_mark = _BATCH if self.has_batch else ""
+        return f"{number};{self.client}{batch_mark}"
 
     @classmethod
     def decode(cls, subject: str) -> Offer:
         """Parse a subject. An invalid number counts as none."""
         number, _, client = subject.partition(";")
-        fewer_than = int(number) if number.isdecimal() and len(number) < 10 else None
+        is_valid = number.isdecimal() and len(number) < 10  # `int` raises for a very long number
+        fewer_than = int(number) if is_valid else None
         return cls(fewer_than, client.removesuffix(_BATCH), client.endswith(_BATCH))
 
 

@@ -24,6 +24,7 @@ It has to expire, because any client can imitate a failed probe. In a pod withou
 def is_probe(method: str, headers: Mapping[str, str]) -> bool:
     """Return whether a request is a probe. The kubelet connects directly, and only readiness probes use the gate."""
     from_kubelet = headers.get("User-Agent", "").startswith("kube-probe/")
+    # Any client can send that user agent. One that comes through an Ingress or another proxy is not the kubelet.
     return from_kubelet and method == "GET" and "X-Forwarded-For" not in headers and "Forwarded" not in headers
 
 
@@ -49,4 +50,5 @@ class Readiness:
         try:
             yield
         finally:
-            self._failed_at = -math.inf if (status() or 0) in range(200, 400) else self._clock()
+            has_passed = (status() or 0) in range(200, 400)  # the kubelet's rule
+            self._failed_at = -math.inf if has_passed else self._clock()

@@ -24,6 +24,8 @@ from agentscaler_gate.peers.protocol import digest
 
 PAUSE_SECONDS: Final = 5.0
 """How long a gate sends the scout no extra runs after it has refused a run, replied late, or was not ready."""
+_CACHED_RANKS: Final = 2_048
+"""The most hashes that are cached. Each gate needs one for each term."""
 
 
 class Scout:
@@ -52,6 +54,7 @@ class Scout:
         self._wall_clock = wall_clock
         self._paused_until = -math.inf
         self._absent_until: dict[str, float] = {}
+        """The IDs of the gates that cannot be the scout for now, with the time at which that ends."""
 
     def current(self) -> str | None:
         """Return the ID of the scout, which can be this gate's own, or None if no pod should try more now."""
@@ -60,8 +63,9 @@ class Scout:
         if now < self._paused_until:
             return None
         self._absent_until = {gate: until for gate, until in self._absent_until.items() if now < until}
-        gates = [each.id for each in members.ready() if not each.leaving]
-        gates += [members.own_id] if self._accepting() else []
+        gates = [peer.id for peer in members.ready() if not peer.leaving]
+        if self._accepting():
+            gates.append(members.own_id)
         term = math.floor(self._wall_clock() / self._term_seconds())
         present = (gate for gate in gates if gate not in self._absent_until)
         return min(present, key=lambda gate: _rank(gate, term), default=None)
@@ -79,6 +83,7 @@ class Scout:
             self._paused_until = self._clock() + PAUSE_SECONDS
 
 
-@lru_cache(maxsize=2048)
+@lru_cache(maxsize=_CACHED_RANKS)
 def _rank(gate: str, term: int) -> str:
+    """Return a gate's hash for a term. It is cached, because each new run needs the hashes of all gates."""
     return digest(f"{term} {gate}")

@@ -27,8 +27,8 @@ class Tasks:
 
     async def stop(self) -> None:
         """Cancel all tasks and wait for them."""
-        for each in self._tasks:
-            each.cancel()
+        for task in self._tasks:
+            task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     def _ended(self, task: asyncio.Task[Any]) -> None:

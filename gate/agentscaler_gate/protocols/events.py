@@ -19,6 +19,7 @@ _HEAD_BYTES: Final = 2_048
 _TAIL_BYTES: Final = 256
 """The kept end of an event. Some servers write the ID of a JSON-RPC response there."""
 _END: Final = re.compile(rb"\r?\n\r?\n")
+"""The blank line that ends an event."""
 _NAME: Final = re.compile(rb"^event: ?([^\r\n]*)", re.MULTILINE)
 _DATA: Final = re.compile(rb"^data: ?([^\r\n]*)", re.MULTILINE)
 _HEARTBEAT: Final = re.compile(rb"\b(ping|heartbeat|keep_?alive|alive)\b", re.IGNORECASE)
@@ -31,9 +32,11 @@ class Event:
     """The beginning and the end of an event that has data."""
 
     name: bytes
+    """The value of its `event:` line, or empty if it has none."""
     data: bytes
     """The first data line, which is truncated if the event is large."""
     tail: bytes
+    """Its last `_TAIL_BYTES`."""
 
     @property
     def is_heartbeat(self) -> bool:
@@ -56,11 +59,12 @@ class Events:
     def feed(self, chunk: bytes) -> None:
         """Process the next bytes of the body."""
         *finished, rest = _END.split(self._unfinished + chunk)
+        # Drop the middle of a large event that has not ended yet, so that the memory stays bounded.
         if len(rest) > _HEAD_BYTES + _TAIL_BYTES:
             rest = rest[:_HEAD_BYTES] + rest[-_TAIL_BYTES:]
         self._unfinished = rest
-        for each in finished:
-            head = each[:_HEAD_BYTES]
+        for event_bytes in finished:
+            head = event_bytes[:_HEAD_BYTES]
             if data := _DATA.search(head):
                 name = _NAME.search(head)
-                self._on_event(Event(name[1] if name else b"", data[1], each[-_TAIL_BYTES:]))
+                self._on_event(Event(name[1] if name else b"", data[1], event_bytes[-_TAIL_BYTES:]))

@@ -23,8 +23,11 @@ class Frames:
     def __init__(self, on_data: Callable[[int, bool], None]) -> None:
         self._on_data = on_data
         self._header = b""
+        """The bytes of a header that is not complete yet."""
         self._size = 0
+        """The size of the current frame's payload."""
         self._remaining = 0
+        """The bytes of that payload that have not arrived yet."""
         self._is_data = False
 
     @property
@@ -35,7 +38,7 @@ class Frames:
     def feed(self, data: bytes) -> None:
         """Process the next bytes of the connection."""
         offset = 0
-        if self._remaining and self._is_data:
+        if self._remaining and self._is_data:  # the chunk continues the payload of a data frame
             self._on_data(self._size, False)
         while offset < len(data):
             if self._remaining:

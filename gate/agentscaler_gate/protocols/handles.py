@@ -20,7 +20,7 @@ from urllib.parse import unquote
 from agentscaler_runtime.json_rpc import Message
 
 MAX_LENGTH: Final = 128
-"""A longer handle is known by its beginning."""
+"""The most characters of a handle that count. A longer handle is known by its beginning."""
 MCP_MEMBERS: Final = ("requestState", "taskId")
 """The members in which MCP messages carry a handle."""
 
@@ -42,12 +42,13 @@ _MAX_IDS: Final = 3
 
 def of_messages(messages: Sequence[Message], headers: Mapping[str, str]) -> str | None:
     """Return the MCP handle that a request names."""
-    for each in messages:
-        # The parameters were too long to read. For the task methods, MCP repeats the task's ID in this header.
-        if each.params is None and (each.method or "").startswith("tasks/") and "Mcp-Name" in headers:
+    for message in messages:
+        params_were_too_long = message.params is None
+        # For the task methods, MCP repeats the task's ID in this header.
+        if params_were_too_long and (message.method or "").startswith("tasks/") and "Mcp-Name" in headers:
             return headers["Mcp-Name"][:MAX_LENGTH]
         for name in MCP_MEMBERS:
-            if isinstance(each.params, dict) and isinstance(value := each.params.get(name), str):
+            if isinstance(message.params, dict) and isinstance(value := message.params.get(name), str):
                 return value[:MAX_LENGTH]
     return None
 
@@ -65,14 +66,14 @@ def ids_in(url: str) -> list[str]:
 
 def mcp_reader(found: Callable[[str], None]) -> Callable[[bytes], None]:
     """Return a function that takes the chunks of a JSON-RPC response, and reports the handles in them."""
-    rest = b""
+    overlap = b""
 
     def read(chunk: bytes) -> None:
-        nonlocal rest
-        data = rest + chunk
-        for each in _MCP_HANDLE.findall(data):
-            found(each.decode(errors="replace"))
-        rest = data[-_OVERLAP_BYTES:]
+        nonlocal overlap
+        data = overlap + chunk
+        for handle in _MCP_HANDLE.findall(data):
+            found(handle.decode(errors="replace"))
+        overlap = data[-_OVERLAP_BYTES:]
 
     return read
 
@@ -82,19 +83,20 @@ def job_reader(target: str, headers: Mapping[str, str], found: Callable[[str], N
     body = b""
 
     def report(url: str) -> None:
-        for each in ids_in(url):
+        for candidate in ids_in(url):
             # An ID that the request already had, such as a tenant's, is not one that this agent has issued.
-            if each not in ids_in(target):
-                found(each)
+            if candidate not in ids_in(target):
+                found(candidate)
 
     def read(chunk: bytes) -> None:
         nonlocal body
         if len(body) + len(chunk) > _MAX_JOB_BYTES:
             return
         body += chunk
-        with suppress(ValueError, RecursionError):
+        with suppress(ValueError, RecursionError):  # parsing fails until the last chunk has arrived
             document = json.loads(body)
-            for name, value in document.items() if isinstance(document, dict) else ():
+            members = document.items() if isinstance(document, dict) else ()
+            for name, value in members:
                 if isinstance(value, str | int) and _JOB_MEMBER.fullmatch(name):
                     report(str(value))
 

@@ -46,7 +46,8 @@ class PollingSessions:
 
 
 def _key(target: str) -> int | None:
+    """Return a hash of the session's ID, or None if the URL names none. Clients choose the ID, so it can be long."""
     path, _, query = target.partition("?")
     if not path.endswith("/socket.io/"):
         return None
-    return next((hash(each) for each in query.split("&") if each.startswith("sid=")), None)
+    return next((hash(parameter) for parameter in query.split("&") if parameter.startswith("sid=")), None)

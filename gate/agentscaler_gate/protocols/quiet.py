@@ -25,11 +25,14 @@ _MONITORS: Final = (
 """How the user agents of probes, scrapers and the health checks of load balancers begin."""
 _READS: Final = ("GET", "HEAD")
 _MAX_PROBE_PATHS: Final = 4
+"""The gate learns no further probe paths once it knows this many. A container has at most three probes."""
 _HEALTH: Final = re.compile(
     r"(is)?(health(y|check)?|ready|readiness|alive|live(ness|liness)?|startup|status|ping|heartbeat|probe)z?",
     re.IGNORECASE,
 )
+"""A word in the path of a health check, such as `healthz`, `ready` or `ping`."""
 _WORDS: Final = re.compile(r"[A-Z]?[a-z]+|[A-Z]+")
+"""The words of a path, also in camel case: `/api/healthCheck` has `api`, `health` and `Check`."""
 
 
 class Quiet(Enum):
@@ -52,6 +55,7 @@ class QuietRequests:
     """
 
     def __init__(self, ignored: Sequence[str] = (), probe_paths: Iterable[str] = ()) -> None:
+        # `Runs` is used here only because it matches such patterns.
         self._ignored = Runs(paths=ignored) if ignored else None
         self._probe_paths = dict.fromkeys(probe_paths)
 
@@ -62,11 +66,12 @@ class QuietRequests:
 
     def kind(self, method: str, path: str, headers: Mapping[str, str], messages: Sequence[Message]) -> Quiet | None:
         """Return why a request is quiet, or None if it is not."""
+        # With `socket=True`, only the path has to match, whatever the method is.
         is_ignored = self._ignored is not None and self._ignored.include(method, path, socket=True)
         if method not in _READS or is_websocket(headers):
-            listens = len(messages) == 1 and messages[0].method == "subscriptions/listen"
-            return Quiet.OTHER if is_ignored or listens else None
-        # Clients also send MCP's headers when they read the server's OAuth metadata.
+            is_mcp_subscription = len(messages) == 1 and messages[0].method == "subscriptions/listen"
+            return Quiet.OTHER if is_ignored or is_mcp_subscription else None
+        # MCP's headers alone do not identify the stream. Clients also send them when they read OAuth metadata.
         if method == "GET" and is_mcp(headers.get) and "text/event-stream" in headers.get("Accept", ""):
             return Quiet.MCP_STREAM
         return Quiet.CHECK if is_ignored or self.is_monitoring(method, path, headers) else None

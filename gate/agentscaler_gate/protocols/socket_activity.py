@@ -11,11 +11,15 @@ import asyncio
 import math
 import time
 from collections.abc import Callable
+from typing import Final
 
 from agentscaler_gate.protocols.frames import Frames
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, IDLE_SECONDS, REPLY_SECONDS, MessageActivity
 
 __all__ = ["IDLE_SECONDS", "REPLY_SECONDS", "SocketActivity"]
+
+_MIN_SLEEP_SECONDS: Final = IDLE_SECONDS / 8
+"""The shortest time between two checks for silence. The runtime checks for idle connections as often."""
 
 
 class SocketActivity(MessageActivity):
@@ -31,6 +35,7 @@ class SocketActivity(MessageActivity):
         self.from_client = Frames(self.client_sent)
         self.from_agent = Frames(self.agent_sent)
         self._on_reply: Callable[[], None] | None = None
+        """Called if the agent replies to the opening message after a silence. None if no such reply is expected."""
 
     async def outwait_opening(self, patience_seconds: float, on_reply: Callable[[], None]) -> float:
         """Shorten the wait for a reply to the opening message. Return the seconds that were waited in vain.
@@ -44,23 +49,31 @@ class SocketActivity(MessageActivity):
         Example: a client sends a login at 0 s, and `patience_seconds` is 3. The silence is complete at 2 s. Without a
         reply, the connection becomes idle at 5 s instead of 30 s, and the result is 3.
         """
-        while (left := max(self._opened_at, self.message_at) + IDLE_SECONDS - self._clock()) > 0:  # noqa: ASYNC110
-            await asyncio.sleep(max(left, IDLE_SECONDS / 8))
+        await self._wait_for_silence()
         # No message awaits a reply, so the connection is idle already.
         if not self.is_active:
             return 0.0
         self._on_reply = on_reply
-        self._woken.clear()
+        self._woken.clear()  # the base class sets this event at the next message in either direction
         try:
             async with asyncio.timeout(patience_seconds):
                 await self._woken.wait()
         except TimeoutError:
-            self._reply_until = -math.inf
+            self._reply_until = -math.inf  # the unanswered message no longer keeps the connection active
             return patience_seconds
         return 0.0
 
+    async def _wait_for_silence(self) -> None:
+        """Wait until the connection has been open without a message for `IDLE_SECONDS`."""
+        while True:
+            silent_since = max(self._opened_at, self.message_at)
+            remaining_seconds = silent_since + IDLE_SECONDS - self._clock()
+            if remaining_seconds <= 0:
+                return
+            await asyncio.sleep(max(remaining_seconds, _MIN_SLEEP_SECONDS))
+
     def client_sent(self, size: int, new: bool = True) -> None:
-        """Record a message of the client. What the agent sends next is no reply to the opening one."""
+        """Record a message of the client. Unless it is a heartbeat, the agent's next reply may be to this message."""
         if size > HEARTBEAT_BYTES:
             self._on_reply = None
         super().client_sent(size, new)
@@ -69,6 +82,7 @@ class SocketActivity(MessageActivity):
         """Record a message of the agent."""
         super().agent_sent(size, new)
         # The base class resets `asked_at` if the message is a reply, and not only a heartbeat.
-        if self._on_reply is not None and self.asked_at == -math.inf:
+        has_replied = self.asked_at == -math.inf
+        if self._on_reply is not None and has_replied:
             self._on_reply()
             self._on_reply = None

@@ -21,6 +21,8 @@ from agentscaler_runtime.json_rpc import Message, read_messages
 
 _MAX_CALLS: Final = 1_000
 """The most unanswered requests that are tracked in one session, which bounds the memory."""
+_MAX_ID_LENGTH: Final = 64
+"""The most characters of a request's ID that are kept, because a client chooses it."""
 _LAST_ID: Final = re.compile(rb'"id"\s*:\s*(\d+|"[^"\\]*")\s*\}\s*\Z')
 """An ID at the end of a response. The TypeScript SDK writes it after the result, which can be very long."""
 
@@ -34,8 +36,9 @@ def session_key(target: str) -> str:
 def response_in(event: Event) -> Message | None:
     """Return the JSON-RPC response that an event carries, if any."""
     messages = read_messages(event.data, mcp=True)
-    if not messages or messages[0].method is not None:
+    if not messages or messages[0].method is not None:  # only requests and notifications have a method
         return None
+    # The gate has read only the beginning of the event. If the ID was not there, it may be at the end.
     if messages[0].id is None and (last := _LAST_ID.search(event.tail)):
         with suppress(ValueError):
             return Message(None, json.loads(last[1]))
@@ -83,4 +86,4 @@ def _expects_response(message: Message) -> bool:
 
 
 def _bounded(identifier: str | int | None) -> object:
-    return None if identifier is None else str(identifier)[:64]
+    return None if identifier is None else str(identifier)[:_MAX_ID_LENGTH]

@@ -32,7 +32,7 @@ from aiohttp import ClientConnectorError, ClientError, ClientResponse, ClientSes
 from agentscaler_gate.addressee import is_misdirected
 from agentscaler_gate.client_id import client_id
 from agentscaler_gate.peers import protocol
-from agentscaler_gate.peers.sessions import names_sse_session
+from agentscaler_gate.peers.session_keys import names_sse_session
 from agentscaler_gate.protocols.quiet import Quiet, QuietRequests
 from agentscaler_gate.protocols.upgrade import is_websocket
 from agentscaler_gate.standby.hold import Hold, HoldError

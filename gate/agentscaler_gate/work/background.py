@@ -21,12 +21,19 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import count, takewhile
-from typing import Final
+from typing import Final, NamedTuple
 
 from prometheus_client import CollectorRegistry, Gauge
 
 PEAK_SECONDS: Final = 15.0
 """The window of the peak. A run pauses between its calls, so the current number of calls would miss some runs."""
+
+
+class _Sample(NamedTuple):
+    """The number of unexplained calls in flight at one time."""
+
+    at: float
+    calls: int
 
 
 class BackgroundRuns:
@@ -46,8 +53,8 @@ class BackgroundRuns:
         """The open run requests that have reached the agent, oldest first."""
         self._call_numbers: dict[int, None] = {}
         """The calls in flight, as an ordered set with the oldest first."""
-        self._peaks: deque[tuple[float, int]] = deque()
-        """Past counts with their times, each higher than all later ones. The first is the maximum of the window."""
+        self._peaks: deque[_Sample] = deque()
+        """Past counts, each higher than all later ones. The first is the maximum of the window."""
 
     def export(self, registry: CollectorRegistry) -> None:
         """Export the estimate."""
@@ -86,16 +93,16 @@ class BackgroundRuns:
         now = self._clock()
         current = self._unexplained_calls()
         peaks = self._peaks
-        while peaks and peaks[-1][1] <= current:
+        while peaks and peaks[-1].calls <= current:
             peaks.pop()
-        peaks.append((now, current))
-        while peaks[0][0] <= now - PEAK_SECONDS:
+        peaks.append(_Sample(now, current))
+        while peaks[0].at <= now - PEAK_SECONDS:
             peaks.popleft()
-        return peaks[0][1]
+        return peaks[0].calls
 
     def _unexplained_calls(self) -> int:
         """Count the calls in flight that are older than every open run request."""
-        if not self._running():
+        if not self._running():  # any open run request is then an idle WebSocket, which explains no call
             return len(self._call_numbers)
         oldest_run = next(iter(self._run_numbers.values()), math.inf)
         return sum(1 for _ in takewhile(lambda number: number < oldest_run, self._call_numbers))

@@ -8,8 +8,8 @@ Question: may a drain stop the agent now? That needs more than idle workers. `Wo
 - *Assumed* work, whose end the gate may never see, such as a job that was answered with 202. It expires after a time.
 - Provider calls while no run is in flight.
 
-`Work` also records when each run reached the agent and when its client left. The egress proxy uses that to stop holding
-the calls of runs whose result no client will get.
+The proxies also report the start and end of each run to `Work`. It keeps them in a `RunRecord`, and answers the egress
+proxy's questions about runs from there.
 
 Invariant: assumed work always has an end time, so it cannot block a drain for ever.
 
@@ -20,7 +20,6 @@ from __future__ import annotations
 
 import math
 import time
-from collections import deque
 from collections.abc import Awaitable, Callable, Hashable, Iterator
 from contextlib import contextmanager
 from typing import Final, Protocol, cast
@@ -32,7 +31,7 @@ from agentscaler_gate.protocols.polling import PollingSessions
 from agentscaler_gate.protocols.upgrade import is_websocket
 from agentscaler_gate.transport.http import REFUSAL_STATUSES
 from agentscaler_gate.work.background import BackgroundRuns
-from agentscaler_gate.work.patience import Patience
+from agentscaler_gate.work.runs import RUN_TIME_MARGIN, RunRecord
 from agentscaler_runtime.socket_activity import MessageActivity
 
 UNSEEN_SECONDS: Final = 60.0
@@ -43,19 +42,15 @@ _BACKGROUND_AGENT_SECONDS: Final = 600.0
 """How long after a sign of background work the agent's provider calls are attributed to such work."""
 _MAX_ASSUMED: Final = 1_000
 """The most jobs that are tracked, which bounds the memory. Beyond it, the gate forgets the oldest."""
-_RECENT_RUNS: Final = 100
-"""The number of completed runs, and of abandoned ones, that the gate remembers."""
-_RUN_TIME_MARGIN: Final = 1.5
-"""The factor on a measured run duration when it predicts another run, which may take longer."""
-_TOGETHER_SECONDS: Final = 0.1
-"""Runs that reach the agent within this time count as having left the queue together."""
 
 Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
 
 def busy_until(socket: MessageActivity) -> float:
     """Return the time until which the messages of a WebSocket or a polling session are assumed to cause work."""
-    return max(socket.message_at + QUIET_SECONDS, socket.asked_at + UNSEEN_SECONDS)
+    after_last_message = socket.message_at + QUIET_SECONDS
+    after_unanswered_message = socket.asked_at + UNSEEN_SECONDS  # minus infinity if the agent has replied
+    return max(after_last_message, after_unanswered_message)
 
 
 class OpenRequest(Protocol):
@@ -94,13 +89,7 @@ class Work:
         """The open requests, with their arrival times."""
         self._assumed_until: dict[Hashable, float] = {}
         """The assumed jobs, with the time at which each one expires."""
-        self._run_seconds: deque[float] = deque(maxlen=_RECENT_RUNS)
-        """The durations of the latest successful runs."""
-        self._abandoned_runs: deque[tuple[float, float]] = deque(maxlen=_RECENT_RUNS)
-        """For each run that a client left without a response: when it reached the agent, and when the client left."""
-        self._patience = Patience()
-        self._run_started_at: dict[object, float] = {}
-        """The open runs that have reached the agent, with the time of that. The oldest is first."""
+        self._runs = RunRecord(self._waited_seconds, clock)
         self._calls_in_flight = 0
         self._call_ended_at = -math.inf
         self._background_seen_at = -math.inf
@@ -159,12 +148,12 @@ class Work:
 
     def run_started(self, run: object) -> None:
         """Record that a run request has reached the agent."""
-        self._run_started_at[run] = self.clock()
+        self._runs.started_at[run] = self.clock()
         self.background.run_started(run)
 
     def run_ended(self, run: object, *, failed: bool, status: int = 0) -> None:
-        """Record the end of a request, which need not have started."""
-        if self._run_started_at.pop(run, None) is not None:
+        """Record the end of a request. Nothing happens unless it is a run that has reached the agent."""
+        if self._runs.started_at.pop(run, None) is not None:
             self.ended_runs += 1
             self.background.run_ended(run)
             if failed:
@@ -175,66 +164,34 @@ class Work:
     def only_new_runs_since(self, at: float) -> bool:
         """Return whether all work of the agent began after a time, and no run has failed since then.
 
-        The response cache asks this. If it is true, a repeated provider call cannot be the retry of a run that saw the
-        answer at that time. Without an open run, or after recent background work, the gate cannot tell, and returns
-        False.
+        The response cache asks this, because an agent that repeats a call may want a different answer. If the result is
+        True, the call cannot come from a run that saw the cached answer at that time, or from a retry of that run.
+        Without an open run, or after recent background work, the gate cannot tell, and returns False.
         """
-        oldest_started_at = next(iter(self._run_started_at.values()), -math.inf)
+        oldest_started_at = self._runs.oldest_started_at(default=-math.inf)
         background_work_until = self._background_seen_at + UNSEEN_SECONDS
         return max(self._run_failed_at, background_work_until) < at < oldest_started_at
 
     def is_orphaned(self, at: float) -> bool:
-        """Return whether a provider call that began at this time seems to belong to a run whose client has left.
-
-        That is so if all runs that were open at the time have ended, and a client has left one without a response.
-        """
-        oldest_started_at = next(iter(self._run_started_at.values()), math.inf)
-        all_have_ended = at < oldest_started_at
-        return all_have_ended and any(started_at <= at <= left_at for started_at, left_at in self._abandoned_runs)
+        """Return whether a provider call that began at this time seems to belong to a run whose client has left."""
+        return self._runs.is_orphaned(at)
 
     def is_overdue(self, at: float) -> bool:
-        """Return whether the run of a provider call that began at this time cannot finish before its client leaves.
-
-        The gate cannot see which run makes a call, so any open run that had started by then may be the one. The gate
-        assumes the one that started last, which has the most time left. If several left the queue together, it cannot
-        tell them apart even by their start, and assumes the one whose client has waited longest.
-
-        Example: runs can usefully wait for 45 s. Run A started at 0 s, run B at 20 s, and neither was queued. A call
-        that began at 10 s can only be A's, and is overdue after 45 s. One that began at 25 s is overdue after 65 s.
-        """
-        useful_seconds = self.useful_wait_seconds()
-        if useful_seconds == math.inf:
-            return False
-        latest_start = max((started_at for started_at in self._run_started_at.values() if started_at <= at), default=at)
-        together_since = latest_start - _TOGETHER_SECONDS
-        return any(
-            together_since < started_at <= at and self._waited_seconds(run) > useful_seconds
-            for run, started_at in self._run_started_at.items()
-        )
+        """Return whether the run of a provider call that began at this time cannot finish before its client leaves."""
+        return self._runs.is_overdue(at)
 
     def useful_wait_seconds(self) -> float:
-        """Return for how long a run can wait and still finish before its client leaves. Infinity if that is unknown.
-
-        With a client timeout of 60 s and a median run of 10 s, it is 60 - 1.5 * 10 = 45 s. It is never less than half
-        of the timeout.
-        """
-        oldest_run = next(iter(self._run_started_at), None)
-        self._patience.client_waits(self._waited_seconds(oldest_run))
-        timeout_seconds = self._patience.seconds(self.clock())
-        if timeout_seconds == math.inf:
-            return math.inf
-        durations = sorted(self._run_seconds) or [math.inf]
-        median_seconds = durations[len(durations) // 2]
-        return max(timeout_seconds / 2, timeout_seconds - _RUN_TIME_MARGIN * median_seconds)
+        """Return for how long a run can wait and still finish before its client leaves. Infinity if that is unknown."""
+        return self._runs.useful_wait_seconds()
 
     def oldest_run_seconds(self) -> float:
         """Return the age of the oldest open run, or 0 if there is none."""
         now = self.clock()
-        return now - next(iter(self._run_started_at.values()), now)
+        return now - self._runs.oldest_started_at(default=now)
 
     def longest_run_seconds(self) -> float:
         """Return the duration of the longest recent run, or infinity if none has completed."""
-        return max(self._run_seconds, default=math.inf)
+        return max(self._runs.durations, default=math.inf)
 
     def responded_early(self) -> None:
         """Record that a run has responded and its work continues."""
@@ -263,7 +220,7 @@ class Work:
 
     def run_completed(self, seconds: float) -> None:
         """Record how long the agent took for a run."""
-        self._run_seconds.append(seconds)
+        self._runs.durations.append(seconds)
 
     def run_abandoned(self, seconds: float, *, has_responded: bool = False, run: object = None) -> None:
         """Record that a client left after the agent had worked on its run for some time.
@@ -273,15 +230,14 @@ class Work:
         For example, if the longest recent run took 20 s and the client left after 5 s, the work is assumed to continue
         for 1.5 * 20 - 5 = 25 s. If the run was already older than any recent one, it is assumed for `UNSEEN_SECONDS`.
         """
-        longest_seconds = max(self._run_seconds, default=0.0)
+        longest_seconds = max(self._runs.durations, default=0.0)
         is_within_known_durations = seconds < longest_seconds
-        left_seconds = _RUN_TIME_MARGIN * longest_seconds - seconds if is_within_known_durations else UNSEEN_SECONDS
-        self.assume(object(), left_seconds)
+        remaining_seconds = RUN_TIME_MARGIN * longest_seconds - seconds if is_within_known_durations else UNSEEN_SECONDS
+        self.assume(object(), remaining_seconds)  # a job without an ID, which can only expire
         now = self.clock()
         self._background_seen_at = now
         if not has_responded:  # otherwise the client may resume the run, instead of sending it again
-            self._abandoned_runs.append((now - seconds, now))
-            self._patience.client_left(now, self._waited_seconds(run))
+            self._runs.client_left(run, seconds, now)
 
     def counting_calls(self, handler: Handler) -> Handler:
         """Wrap the handler of the egress proxy, so that provider calls outside of runs count as work."""

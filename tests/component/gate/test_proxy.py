@@ -26,7 +26,7 @@ from aiohttp import (
 )
 from yarl import URL
 
-from agentscaler_gate.command import build_parser
+from agentscaler_gate.flags import build_parser
 from agentscaler_gate.serve import Options, serve
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.transport.agent import CONNECT_WAIT_SECONDS

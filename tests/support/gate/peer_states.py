@@ -8,7 +8,8 @@ import pytest
 
 from agentscaler_gate.peers.members import Members, Peer
 from agentscaler_gate.peers.protocol import Reply
-from agentscaler_gate.peers.sessions import MCP_HEADER, Session, Sessions
+from agentscaler_gate.peers.session_keys import MCP_HEADER, Session
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_gate.transport.address import Address
 

@@ -10,15 +10,14 @@ import pytest
 from agentscaler_gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailures
 from agentscaler_gate.egress.rate_limit import BLOCKED_SECONDS, PROMPT_SECONDS, RateLimits
 from agentscaler_gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
-from agentscaler_gate.provider_wait import (
+from agentscaler_gate.provider_wait.cutoffs import RATE_LIMIT_SECONDS
+from agentscaler_gate.provider_wait.holding import (
     CROWDED_START_EVERY_SECONDS,
-    FREE_SECONDS,
-    RAMP_RUNS_PER_SECOND,
-    RAMP_SECONDS,
-    RATE_LIMIT_SECONDS,
+    EXEMPT_SECONDS,
     START_EVERY_SECONDS,
     ProviderWait,
 )
+from agentscaler_gate.provider_wait.ramp import RAMP_RUNS_PER_SECOND, RAMP_SECONDS
 from agentscaler_gate.work.patience import Patience
 from agentscaler_runtime import CircuitOpenError, RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission
@@ -242,7 +241,7 @@ async def test_a_route_that_works_without_the_provider_passes_the_held_runs(pod)
     wait.succeeded("/search", clock.now + 1)
     await settle()
     assert (held.done(), free.done(), runtime.limiter.reserve("/search")) == (False, True, True)
-    clock.now += FREE_SECONDS + 1
+    clock.now += EXEMPT_SECONDS + 1
     assert (start_all(runtime, "/search"), held.done()) == (1, False)
     clock.now += CROWDED_START_EVERY_SECONDS
     runtime.limiter.pump()
@@ -254,7 +253,7 @@ async def test_a_route_that_often_needs_no_provider_waits_only_if_workers_are_sc
     providers.served = clock.now
     wait.succeeded("/mixed", clock.now + 1)
     wait.succeeded("/run", clock.now - 1)
-    clock.now += FREE_SECONDS + 1
+    clock.now += EXEMPT_SECONDS + 1
     providers.down = True
     runtime.check_providers = refuse
     assert (start_all(runtime), start_all(runtime, "/mixed"), runtime.running) == (1, 24, 25)

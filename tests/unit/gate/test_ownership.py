@@ -16,7 +16,8 @@ from agentscaler_gate.peers.journal import Journal
 from agentscaler_gate.peers.locator import Locator, OwnerSilentError
 from agentscaler_gate.peers.members import LOST_SECONDS, RESTART_SECONDS, Failure, Members
 from agentscaler_gate.peers.protocol import PEERS, Reply
-from agentscaler_gate.peers.sessions import Sessions, handle_key
+from agentscaler_gate.peers.session_keys import handle_key
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.protocols import handles
 from agentscaler_gate.transport.address import Address
 from agentscaler_runtime.json_rpc import Message, read_messages
@@ -62,12 +63,12 @@ def test_a_peer_stays_in_doubt_for_a_bounded_time(results, seconds):
 
 
 @pytest.mark.parametrize(
-    ("complete", "failure", "doubted"),
+    ("introduced", "failure", "doubted"),
     [(False, Failure.SILENT, True), (False, Failure.GONE, False), (True, Failure.SILENT, False)],
 )
-def test_only_a_silent_address_from_before_the_own_start_is_in_doubt(complete, failure, doubted):
+def test_only_a_silent_address_from_before_the_own_start_is_in_doubt(introduced, failure, doubted):
     members = Members("own")
-    members.complete = complete
+    members.introduced = introduced
     members.add(A, 0)
     members.record(members.at(A), failure, 1)
     assert members.at(A).in_doubt(2) is doubted
@@ -120,7 +121,7 @@ def table(directory=None):
 
 def locator_of(tasks, sessions, results):
     members = Members("own")
-    members.complete = True
+    members.introduced = True
     for each in results:
         ready(members, each)
     network = Network(members, results)
@@ -162,7 +163,7 @@ async def test_a_confirmed_owner_comes_before_an_unconfirmed_one(tasks):
 def test_the_journal_stays_bounded_and_skips_damage(tmp_path, monkeypatch):
     monkeypatch.setattr(journal, "MAX_LINES", 8)
     monkeypatch.setattr(journal, "KEPT_LINES", 4)
-    monkeypatch.setattr("agentscaler_gate.peers.sessions.MAX_LIVE", 3)
+    monkeypatch.setattr("agentscaler_gate.peers.sessions.MAX_ACTIVE", 3)
     sessions = table(tmp_path)
     created = [create(sessions, str(number)) for number in range(50)]
     [path] = tmp_path.iterdir()

@@ -23,7 +23,8 @@ from agentscaler_gate.peers.offers import PEERS_PER_ROUND, Offers
 from agentscaler_gate.peers.protocol import WAITED, Call, Forwarded, Offer, Reply
 from agentscaler_gate.peers.readiness import FAILURE_SECONDS, Readiness, is_probe
 from agentscaler_gate.peers.reservations import Reservations
-from agentscaler_gate.peers.sessions import MCP_HEADER, Session, Sessions
+from agentscaler_gate.peers.session_keys import MCP_HEADER, Session
+from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.peers.tasks import Tasks
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.work.tracker import QUIET_SECONDS
@@ -77,11 +78,11 @@ def test_retries_back_off_and_a_hello_brings_them_forward() -> None:
     delays = []
     for _ in range(2_000):
         members.record(peer, Failure.GONE, 0)
-        delays.append(peer.check_at)
+        delays.append(peer.next_hello_at)
     assert (delays[:3], delays[-1], members.ready()) == ([0.1, 0.2, 0.4], 5, [])
-    peer.checked_at = 0
-    peer.check_soon()
-    assert peer.check_at == 0.1
+    peer.last_hello_at = 0
+    peer.send_hello_soon()
+    assert peer.next_hello_at == 0.1
 
 
 def test_a_peer_that_dns_omits_stays_only_while_it_is_the_same_healthy_gate() -> None:
@@ -232,7 +233,7 @@ def test_a_client_cannot_make_a_pod_own_an_mcp_session() -> None:
 
 
 def test_rejected_requests_do_not_displace_sessions(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sessions, "MAX_LIVE", 2)
+    monkeypatch.setattr(sessions, "MAX_ACTIVE", 2)
     monkeypatch.setattr(sessions, "MAX_INACTIVE", 2)
     table = Sessions(CollectorRegistry(), ["X-Chat"])
     created = [create(table, str(each)) for each in range(3)]

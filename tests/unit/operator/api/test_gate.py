@@ -9,7 +9,7 @@ from agentscaler.kube.manifests import owned_objects, template_identity
 from agentscaler.policy.resolve import resolve
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.manifest import spec_of
-from agentscaler_gate.command import build_parser
+from agentscaler_gate.flags import build_parser
 from tests.support.api.corpus import TEMPLATE, owned
 from tests.support.kube.records import record
 

@@ -13,7 +13,7 @@ from agentscaler.sidecar.args import OPTIONS, GateArgs
 from agentscaler.sidecar.container import GateError
 from agentscaler.sidecar.running import sidecar_of
 from agentscaler_cli.inject.gate_patch import gate_patch, left_unpatched, unfollowed
-from agentscaler_gate.command import build_parser
+from agentscaler_gate.flags import build_parser
 from tests.support.controller.conditions import conditions
 from tests.support.sidecar.adopted import adopting, deployment
 from tests.support.sidecar.pods import gated, pod

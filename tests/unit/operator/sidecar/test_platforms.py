@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from agentscaler.sidecar.sleep_hook import sleep_seconds
-from agentscaler_gate.command import build_parser
+from agentscaler_gate.flags import build_parser
 from tests.support.sidecar.pods import gated, pod
 
 pytestmark = pytest.mark.slow
