@@ -15,7 +15,7 @@ from aiohttp import web
 from agentscaler_gate.transport.http import PIECE_BYTES, body_of
 
 MAX_BODY_BYTES: Final = 8 * 2**20
-"""Maximum buffered size of one body."""
+"""Maximum buffered size of one body. It keeps a single upload from taking the space of all other calls."""
 ALL_BODIES_BYTES: Final = 24 * 2**20
 """Maximum buffered size of all bodies together. It is a part of the sidecar's memory limit."""
 
@@ -48,8 +48,10 @@ class Body:
     def __init__(self, request: web.BaseRequest, pool: BufferPool) -> None:
         self._unread = body_of(request)
         self._length = request.content_length if request.body_exists else 0
+        """The size in bytes that the request announces, or None for a chunked body."""
         self._pool = pool
         self._charged_bytes = 0
+        """How much of the pool this body uses."""
         self.content = bytearray()
         self.whole = False
         self.can_be_sent = True
@@ -65,7 +67,7 @@ class Body:
 
     @property
     def lacks_space(self) -> bool:
-        """Whether the body could be buffered if other bodies were released."""
+        """Whether the body does not fit into the pool now, but would if other bodies were released."""
         return self._pool.free_bytes < (self._length or 0) <= MAX_BODY_BYTES
 
     async def buffer(self) -> None:
@@ -89,7 +91,7 @@ class Body:
         for start in range(0, len(content), PIECE_BYTES):
             yield bytes(content[start : start + PIECE_BYTES])
         self.sent_at = time.monotonic()
-        if not self.whole:
+        if not self.whole:  # the rest comes from the agent's connection, so no later attempt can have it
             self.can_be_sent = False
             async for piece in self._unread:
                 yield piece

@@ -36,6 +36,7 @@ class EarlyFailures:
 
     _credit: int = 0
     _failed_at: float = -math.inf
+    """The time of the latest early failure."""
     _suspended_until: float = -math.inf
 
     def are_allowed(self, now: float) -> bool:
@@ -45,7 +46,7 @@ class EarlyFailures:
     def call_failed(self, now: float, *, is_retry: bool) -> None:
         """Record an attempt that the gate has ended before its timeout."""
         self._failed_at = now
-        if not is_retry:
+        if not is_retry:  # a call can fail its run only once, so its SDK's retries earn no further credit
             self._credit = min(self._credit + 1, _MAX_CREDIT)
 
     def run_failed(self, now: float) -> None:

@@ -39,6 +39,8 @@ A healthy provider that fails 1 % of the attempts reaches this number only 0.1 %
 
 @dataclass(slots=True)
 class _Failures:
+    """The ambiguous errors of one prompt: when the first one and the last counted one came, and how many count."""
+
     first_at: float
     last_at: float
     count: int = 0
@@ -91,11 +93,12 @@ class FailingPrompts:
         - The error of an attempt that was sent before the last counted error. Many runs can send the same prompt at
           once, and errors return faster than successes, so a single burst would otherwise use up the prompt's attempts.
         """
+        # A new record gets `sent_at` as its last error, so that this first error passes the check below.
         failures = self._failures.get(prompt) or _Failures(first_at=now, last_at=sent_at)
         if sent_at >= failures.last_at and not is_probe:
             failures.count += 1
             failures.last_at = now
-        self._failures[prompt] = failures
+        self._failures[prompt] = failures  # this also renews the entry's lifetime
 
     def succeeded(self, prompt: Hashable) -> bool:
         """Forget a prompt, because it has no fault of its own. Return whether it had failed."""
@@ -104,4 +107,7 @@ class FailingPrompts:
     def fails_alone(self, prompt: Hashable, worked_at: float) -> bool:
         """Return whether a prompt has used up its attempts. `worked_at` is when the last successful call was sent."""
         failures = self._failures.get(prompt)
-        return failures is not None and failures.count >= MAX_SERVER_ERRORS and worked_at > failures.first_at
+        if failures is None:
+            return False
+        other_call_has_succeeded = worked_at > failures.first_at
+        return failures.count >= MAX_SERVER_ERRORS and other_call_has_succeeded

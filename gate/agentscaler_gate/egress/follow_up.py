@@ -41,11 +41,15 @@ class FollowUps:
             proxy_host: The egress proxy's host and port, as the client knows them.
         """
         for name in ("Location", _UPLOAD_HEADER):
-            with suppress(KeyError, ValueError):
+            with suppress(KeyError, ValueError):  # the header is absent, or is no URL
                 url = called.join(URL(headers[name], encoded=True))
                 path = upstream.path_of(url)
-                headers[name] = str(url) if path is None else f"http://{proxy_host}/{upstream.name}/{path}"
-                if path is None and name == _UPLOAD_HEADER:
+                if path is not None:
+                    headers[name] = f"http://{proxy_host}/{upstream.name}/{path}"
+                    continue
+                # The proxy does not serve this URL. It must be absolute, or the client would resolve it at the proxy.
+                headers[name] = str(url)
+                if name == _UPLOAD_HEADER:  # see `upload`
                     self._uploads[hash(url.raw_path_qs)] = upstream
 
     def upload(self, path_and_query: str) -> tuple[Upstream, URL] | None:

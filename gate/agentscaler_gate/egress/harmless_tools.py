@@ -48,6 +48,7 @@ _SANDBOXES: Final = frozenset({"codeexecution", "codeinterpreter", "shell"})
 _LIST: Final = re.compile(rb'"tools"\s*:\s*(?=[\[{])')
 """A member "tools" at any depth. It cannot match inside a JSON string, where the quotes would be escaped."""
 _STRING_OR_BRACKET: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
+"""A whole JSON string, or one bracket. Matching strings as a whole skips the brackets inside them."""
 _EARLIER_SANDBOX: Final = re.compile(rb'"(container_id|previous_response_id|previous_interaction_id)"\s*:\s*"')
 """A provider can reuse the sandbox of an earlier turn, although the tool asks for an automatic one."""
 _SPELLING: Final = re.compile(r"_\d{4}_?\d\d_?\d\d$|_")
@@ -70,7 +71,8 @@ def _declared_lists(body: bytes | bytearray) -> Iterator[int]:
         character = body[token.start()]
         depth += (character in b"[{") - (character in b"]}")
         found = _LIST.match(body, token.start()) if depth <= MAX_DEPTH else None
-        if found and (depth == 1 or body.startswith(b"[", found.end())):  # a schema's property is an object
+        # Below the top level, only an array declares tools. An object there is a schema's property with that name.
+        if found and (depth == 1 or body.startswith(b"[", found.end())):
             yield found.end()
 
 
@@ -94,9 +96,10 @@ def _are_lists_harmless(starts: Iterable[int], body: bytes | bytearray) -> bool:
 
 
 def _are_harmless(tools: object, body: bytes | bytearray) -> bool:
+    """Return whether a parsed tool, or each one of a list or a namespace, is harmless. An unknown form is not."""
     match tools:
         case list():
-            return all(_are_harmless(each, body) for each in tools)
+            return all(_are_harmless(tool, body) for tool in tools)
         case {"type": "namespace", "tools": members}:
             return _are_harmless(members, body)
         case {"type": str(kind)}:
@@ -115,13 +118,13 @@ def _is_harmless(name: str, options: object, body: bytes | bytearray) -> bool:
         return kind in _RUN_BY_CLIENT or kind in _READ_ONLY
     place = (options.get("container") or options.get("environment")) if isinstance(options, dict) else None
     match place:
-        case {"type": "local"}:
+        case {"type": "local"}:  # the agent runs it
             return True
-        case None if kind == "shell":  # the client runs it
+        case None if kind == "shell":  # without a place, the agent runs a shell
             return True
         case {"network_policy": {"type": policy}} if policy != "disabled":
-            return False
+            return False  # code with a network can change other systems
         # The provider chooses the sandbox. It is a new one, unless the call continues an earlier turn.
         case None | {"type": "auto" | "container_auto"}:
             return _EARLIER_SANDBOX.search(body) is None
-    return False
+    return False  # an existing or unknown sandbox, in which a first attempt may have changed files

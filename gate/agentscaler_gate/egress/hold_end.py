@@ -13,6 +13,7 @@ from enum import Enum, unique
 from typing import Final
 
 LOG_EVERY_SECONDS: Final = 60.0
+"""The shortest time between two log lines with the same provider and reason."""
 
 log = logging.getLogger(__name__)
 

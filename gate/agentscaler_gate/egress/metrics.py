@@ -17,15 +17,18 @@ from agentscaler_gate.egress.token_usage import TokenLedger, TokenUsage
 from agentscaler_runtime import Provider
 
 OUTCOMES: Final = ("success", "429", "4xx", "5xx", "timeout")
+"""The values of the label `outcome`."""
 
 
-def client_error(status: int | None) -> str | None:
+def outcome_of_4xx(status: int | None) -> str | None:
     """Return the `outcome` label for a 4xx status, or None for any other.
 
     Most calls get their label from the circuit breaker. This covers those that the breaker ignores, such as a call with
     an exhausted quota or a revoked key.
     """
-    return "429" if status == 429 else "4xx" if status in range(400, 500) else None
+    if status == 429:
+        return "429"
+    return "4xx" if status in range(400, 500) else None
 
 
 class EgressMetrics:
@@ -33,6 +36,7 @@ class EgressMetrics:
 
     def __init__(self, registry: CollectorRegistry, providers: Sequence[Provider]) -> None:
         self._pausing: Tally[str] = Tally()
+        """For each provider, the number of calls that wait for their next attempt."""
         self._ledger = TokenLedger()
         state = Gauge(
             "agent_provider_breaker_state",
@@ -61,13 +65,13 @@ class EgressMetrics:
         self.outside_runs = Counter(
             "agent_calls_outside_runs", "Provider calls that started while no run was in flight.", registry=registry
         )
-        for each in providers:
-            state.labels(each.name).set_function(partial(getattr, each, "state"))
-            held.labels(each.name).set_function(partial(self._held, each))
+        for provider in providers:
+            state.labels(provider.name).set_function(partial(getattr, provider, "state"))
+            held.labels(provider.name).set_function(partial(self._held, provider))
             for outcome in OUTCOMES:
-                self.calls.labels(each.name, outcome)
+                self.calls.labels(provider.name, outcome)
             for direction in ("in", "out"):
-                self._tokens.labels(each.name, direction)
+                self._tokens.labels(provider.name, direction)
 
     def _held(self, provider: Provider) -> int:
         """Count the calls that wait in the runtime, such as for the concurrency limit, and those between attempts."""

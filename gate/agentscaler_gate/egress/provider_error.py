@@ -21,6 +21,7 @@ from agentscaler_runtime.upstream import retry_after_seconds
 _MAX_BYTES: Final = 32_768
 """The most bytes that are read in search of an error. After that, the status stands."""
 EVENT_END: Final = re.compile(rb"\r?\n\r?\n")
+"""The blank line that ends a server-sent event."""
 _STATUS_OF_ERROR: Final = (
     (re.compile(r"overloaded"), 529),
     (re.compile(r"unavailable"), 503),
@@ -33,6 +34,7 @@ _NOT_SENT_BY_LINKERD: Final = ("service in fail-fast", "client error (Connect)")
 _PREAMBLE: Final = ("response.created", "response.queued", "response.in_progress")
 """The *preamble*: events that only announce a response. OpenAI's Responses API sends them before it checks limits."""
 _RETRY_DELAY: Final = re.compile(rb'"retryDelay"\s*:\s*"([0-9]{1,9}(?:\.[0-9]{1,9})?)s"')
+"""The member in which Google's errors state the delay before a retry, such as `"retryDelay": "37s"`."""
 
 
 class ResponseStart:
@@ -46,11 +48,12 @@ class ResponseStart:
     """
 
     def __init__(self, status: int, headers: Mapping[str, str]) -> None:
-        self._stream = status == 200 and headers.get("Content-Type", "").lower().startswith("text/event-stream")
+        self._is_stream = status == 200 and headers.get("Content-Type", "").lower().startswith("text/event-stream")
         self._headers = headers
-        self._scanned = 0
+        self._scanned_events = 0
         self.data = b""
-        self.complete = not self._stream and status not in (429, 503)
+        # Outside of a stream, only two bodies matter: a 429 can report an exhausted quota, and a 503 an overload.
+        self.complete = not self._is_stream and status not in (429, 503)
         self.is_unsent = status in (502, 504) and headers.get("l5d-proxy-error", "").endswith(_NOT_SENT_BY_LINKERD)
         self.status = 503 if self.is_unsent else status
 
@@ -73,14 +76,18 @@ class ResponseStart:
             return
         self.data += piece
         self.complete = not piece or len(self.data) >= _MAX_BYTES
-        if not self._stream:
-            if self.status == 503 and b"overloaded" in self.data.lower():
-                self.status = 529
-            return
+        if self._is_stream:
+            self._scan_new_events(has_ended=not piece)
+        elif self.status == 503 and b"overloaded" in self.data.lower():
+            self.status = 529
+
+    def _scan_new_events(self, *, has_ended: bool) -> None:
+        """Take the status from the first event that shows one."""
         events = EVENT_END.split(self.data)
-        # The last item is an incomplete event, unless the response has ended.
-        for event in events[self._scanned : -1 if piece else None]:
-            self._scanned += 1
+        if not has_ended:
+            events.pop()  # the bytes after the last blank line are an incomplete event
+        for event in events[self._scanned_events :]:
+            self._scanned_events += 1
             if (status := status_of_event(event)) is not None:
                 self.status = status
                 self.complete = True
@@ -98,7 +105,8 @@ def status_of_event(event: bytes) -> int | None:
         document = json.loads(b"\n".join(data))
     except (ValueError, RecursionError):
         document = None
-    document = document if isinstance(document, dict) else {}
+    if not isinstance(document, dict):  # the event's name can still report an error
+        document = {}
     if document.get("type") in _PREAMBLE:
         return None
     error = _error_in(document, named_error=name == b"error")
@@ -107,12 +115,14 @@ def status_of_event(event: bytes) -> int | None:
 
 def _error_in(document: dict[str, Any], *, named_error: bool) -> dict[str, Any] | None:
     """Return the error object of an event's data, or None. `named_error` says that the event's name is `error`."""
+    # OpenAI's Responses API puts the error into the failed response that the event contains.
     if document.get("type") == "response.failed" and isinstance(document.get("response"), dict):
         document = document["response"]
         named_error = True
     if error := document.get("error"):
-        return error if isinstance(error, dict) else {}
-    return document if named_error or document.get("type") == "error" else None
+        return error if isinstance(error, dict) else {}  # a mere text is an error without known fields
+    is_error_itself = named_error or document.get("type") == "error"
+    return document if is_error_itself else None
 
 
 def _status_of_error(error: dict[str, Any]) -> int:

@@ -12,7 +12,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections.abc import Collection, Iterable, Mapping
 from typing import Final, Self
 
@@ -25,7 +24,9 @@ from agentscaler_gate.egress.cache.request import Scope, cache_key
 from agentscaler_gate.egress.cache.response_cache import CachedCall, ResponseCache
 from agentscaler_gate.egress.call_timeout import CONNECT_SECONDS, CallTimeout
 from agentscaler_gate.egress.follow_up import FollowUps
-from agentscaler_gate.egress.hold import EMBEDDINGS, Hold, Holds
+from agentscaler_gate.egress.hold.holds import EMBEDDINGS, Holds
+from agentscaler_gate.egress.hold.limits import HoldLimits
+from agentscaler_gate.egress.hold.loop import Hold
 from agentscaler_gate.egress.metrics import EgressMetrics
 from agentscaler_gate.egress.provider_call import Destination, ProviderCall
 from agentscaler_gate.egress.recipient import Client, Recipient
@@ -40,6 +41,7 @@ PROVIDERS: Final = {
     "anthropic": URL("https://api.anthropic.com"),
     "google": URL("https://generativelanguage.googleapis.com"),
 }
+"""The providers that a gate serves if its command line names none."""
 _KEPT_SECONDS: Final = 4.0
 """Maximum idle time of a reused connection. uvicorn, which often serves self-hosted models, closes it after 5 s."""
 _SPACE_POLL_SECONDS: Final = 0.25
@@ -106,7 +108,7 @@ class EgressProxy:
         """Set up the routes without connecting.
 
         Args:
-            runtime: Holds the providers' circuit breakers and the number of runs in flight.
+            runtime: Has the providers' circuit breakers and the number of runs in flight.
             work: Knows which runs a call can belong to.
             providers: URLs by provider name. Each provider is served under `/NAME`.
             cache: The calls whose responses are cached, or None for no cache.
@@ -142,8 +144,9 @@ class EgressProxy:
         found = self._destination(request.raw_path)
         if found is None:
             return refusal(404, f"Unknown provider. The egress proxy serves only /{', /'.join(self._upstreams)}.", None)
+        timeout = CallTimeout(request.headers)
         try:
-            timeout = CallTimeout(request.headers, self._max_hold_seconds)
+            limits = HoldLimits(request.headers, timeout, self._max_hold_seconds)
         except ValueError as error:
             return refusal(400, str(error), None)
         upstream, url = found
@@ -153,18 +156,21 @@ class EgressProxy:
         with Body(request, self._pool) as body:
             # Only a buffered body can be retried, so a call to a failing provider waits for buffer space. A call to a
             # healthy provider is sent unbuffered instead. Otherwise the buffer would limit the concurrent calls.
-            while body.lacks_space and provider.is_failing and self._may_hold(request, provider.name, timeout):
+            while body.lacks_space and provider.is_failing and self._may_hold(request, provider.name, limits):
                 with self._metrics.pausing(provider.name):
                     await asyncio.sleep(_SPACE_POLL_SECONDS)
             await body.buffer()
+            # The target is the call's model, credential and operation. Each target has its own circuit breaker.
             target = Target.of(request.method, url.raw_path_qs, request.headers, body.content if body.whole else b"")
 
             async def send(recipient: Recipient) -> web.StreamResponse:
+                """Forward the call. The cache calls this only if it has no response to reuse."""
                 if self._runtime.running == 0:
                     self._metrics.outside_runs.inc()
-                hold = Hold(self.holds, request, body, provider, target=target, timeout=timeout)
+                hold = Hold(self.holds, request, body, provider, target=target, timeout=timeout, limits=limits)
                 destination = Destination(self._session, upstream, url, self._follow_ups, self._timeout_seconds)
-                return await ProviderCall(hold, self._metrics, destination, recipient, self.holds.work).forward()
+                call = ProviderCall(request, hold, self._metrics, destination, recipient, work=self.holds.work)
+                return await call.forward()
 
             if self._cache is None or not self._cache.accepts(request, target, body):
                 return await send(Client(request))
@@ -172,11 +178,15 @@ class EgressProxy:
             return await self._cache.respond(request, CachedCall(upstream.name, target.operation, key, body, send))
 
     def _destination(self, path_and_query: str) -> tuple[Upstream, URL] | None:
+        """Return the provider and the URL to which a request goes, or None if it names no known provider."""
         name, _, path = path_and_query.removeprefix("/").partition("/")
         if upstream := self._upstreams.get(name):
             return upstream, upstream.url(path)
-        return self._follow_ups.upload(path_and_query)
+        return self._follow_ups.upload(path_and_query)  # a resumable upload can arrive without the provider's name
 
-    def _may_hold(self, request: web.BaseRequest, provider: str, timeout: CallTimeout) -> bool:
-        has_time = time.monotonic() < min(timeout.limit.at, timeout.release.at)
-        return has_time and self.holds.applies(provider, Target.of(request.method, request.path, {}).operation)
+    def _may_hold(self, request: web.BaseRequest, provider: str, limits: HoldLimits) -> bool:
+        """Return whether a call may still be kept waiting, before its body has been read."""
+        if not limits.has_time_left:
+            return False
+        operation = Target.of(request.method, request.path, {}).operation
+        return self.holds.allows_holds(provider, operation)

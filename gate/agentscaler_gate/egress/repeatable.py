@@ -56,6 +56,7 @@ def is_repeatable(method: str, path: str, model: str, body: bytes | bytearray) -
 
 
 def _is_model_call(path: str, model: str, body: bytes | bytearray) -> bool:
+    """Return whether a POST calls a model. `model` is the name that the call gives, or empty."""
     if _MODEL_PATH.search(path):
         return True
     if not _COMMON_PATH.search(path):

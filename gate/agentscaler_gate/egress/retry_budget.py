@@ -61,7 +61,7 @@ class RetryBudget:
     waiting: set[Turn] = field(default_factory=set)
     is_throttled: bool = False
     _tokens: float = MAX_TOKENS
-    _probed_at: float = -math.inf
+    _granted_at: float = -math.inf
     """When the budget last let a call through, with a token or as a probe."""
     _failing_since: float = math.inf
     """The time of the first failure since the last success, or infinity."""
@@ -70,6 +70,7 @@ class RetryBudget:
         """Record a successful attempt. The end of an outage pays for one retry of every held call."""
         refilled = min(self._tokens + REFILL, MAX_TOKENS)
         for_held_calls = len(self.waiting) if ends_outage else 0
+        # After an outage, there can be more than `MAX_TOKENS`. A later success must not cut them back to that maximum.
         self._tokens = max(self._tokens, refilled, for_held_calls)
         self._failing_since = math.inf
 
@@ -86,21 +87,22 @@ class RetryBudget:
         """
         if now < turn.due_at:
             return False
+        # Under a rate limit, no retry is free, because a provider may count refused calls against the limit.
         free_retries = 0 if self.is_throttled else FREE_RETRIES
-        if turn.failures <= free_retries:
+        if turn.failures <= free_retries:  # this includes every first attempt
             return True
         allowed_calls = int(self._tokens)
         # Without a token, one call is sent as a probe in each interval.
         if not allowed_calls:
-            if now < self._probed_at + self._probe_interval_seconds():
+            if now < self._granted_at + self._probe_interval_seconds():
                 return False
             allowed_calls = 1
         older_due_calls = sum(other.due_at <= now and other.arrived_at < turn.arrived_at for other in self.waiting)
         if older_due_calls >= allowed_calls:
             return False
-        if self._tokens >= 1:
+        if self._tokens >= 1:  # otherwise the call is a probe
             self._tokens -= 1
-        self._probed_at = now
+        self._granted_at = now
         return True
 
     def _probe_interval_seconds(self) -> float:
@@ -110,7 +112,7 @@ class RetryBudget:
         maximum. In an outage that begins at 0 s, probes follow at about 1, 2, 4, 8, 13 and 18 s.
         """
         longest_seconds = MAX_THROTTLED_PROBE_SECONDS if self.is_throttled else MAX_PROBE_SECONDS
-        return min(max(PROBE_SECONDS, self._probed_at - self._failing_since), longest_seconds)
+        return min(max(PROBE_SECONDS, self._granted_at - self._failing_since), longest_seconds)
 
     def probes(self, turn: Turn, now: float, interval_seconds: float) -> bool:
         """Return whether a call may be sent now while the breaker is open, and record it as the probe.
@@ -120,15 +122,16 @@ class RetryBudget:
         """
         has_free_retry = 0 < turn.failures <= FREE_RETRIES and not self.is_throttled
         if has_free_retry and now < self._failing_since + BLIP_SECONDS:
-            return now >= turn.due_at
-        if now < max(turn.due_at, self._probed_at + interval_seconds):
+            return now >= turn.due_at  # the outage may be brief, so the retry does not wait for a probe
+        if now < max(turn.due_at, self._granted_at + interval_seconds):
             return False
         rank = _probe_rank(turn)
         if any(other.due_at <= now and _probe_rank(other) < rank for other in self.waiting):
             return False
-        self._probed_at = now
+        self._granted_at = now
         return True
 
 
 def _probe_rank(turn: Turn) -> tuple[int, float]:
+    """Return a sort key by which the best probe comes first."""
     return turn.failures, -turn.arrived_at

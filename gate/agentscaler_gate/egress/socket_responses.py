@@ -38,12 +38,15 @@ class SocketResponses:
         end = 0
         for found in _EVENT.finditer(data):
             end = found.end()
-            if found[1]:
-                self._open.append(response := ExitStack())
+            begins_response = bool(found[1])
+            if begins_response:
+                response = ExitStack()
+                self._open.append(response)
                 for track in self._trackers:
                     response.enter_context(track())
-            elif self._open:
+            elif self._open:  # only the number of open responses matters, so any end closes the oldest
                 self._open.popleft().close()
+        # Keep the last bytes for a split event, but none that have matched, because they would match again.
         self._rest = data[max(end, len(data) - _MAX_MATCH_BYTES) :]
 
     def close(self) -> None:

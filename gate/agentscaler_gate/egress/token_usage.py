@@ -12,7 +12,7 @@ and later 25. The result is 100 tokens in and 25 out.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final
 
 from cachetools import FIFOCache
@@ -87,11 +87,15 @@ class TokenUsage:
         for name in dict(step_counts):
             sum_of_steps = sum(int(number) for step_field, number in step_counts if step_field == name)
             largest[name] = max(largest[name], sum_of_steps)
-        # Gateways such as LiteLLM report the same tokens in the fields of several APIs.
-        return {
-            direction: max(sum(largest.get(name, 0) for name in api) for api in apis)
-            for direction, apis in (("in", _INPUT_FIELDS), ("out", _OUTPUT_FIELDS))
-        }
+        return {"in": _total(largest, _INPUT_FIELDS), "out": _total(largest, _OUTPUT_FIELDS)}
+
+
+def _total(counts: Mapping[bytes, int], fields_by_api: Iterable[Iterable[bytes]]) -> int:
+    """Add up the fields of each API, and return the largest sum.
+
+    The sums are not added together, because gateways such as LiteLLM report the same tokens under several APIs' names.
+    """
+    return max(sum(counts.get(name, 0) for name in fields) for fields in fields_by_api)
 
 
 class RealtimeUsage:
@@ -110,6 +114,7 @@ class RealtimeUsage:
             end = found.end()
             usage.read(found[0])
             self._count(usage)
+        # Keep the last bytes for a split usage object, but none that have matched, because they would count again.
         self._rest = data[max(end, len(data) - _MAX_USAGE_BYTES) :]
 
 

@@ -46,15 +46,18 @@ class Upstream:
         Anthropic's SDKs append `/v1` to ANTHROPIC_BASE_URL, while other clients expect the variable to include it. The
         prefix can therefore arrive once, twice or not at all.
         """
-        path = re.sub(r"^(v1/)+", "v1/", path)
+        path = re.sub(r"^(v1/)+", "v1/", path)  # at most once
         if self.name == "anthropic" and not path.startswith("v1/"):
             path = f"v1/{path}"
         base = str(self.base).rstrip("/")
-        return URL(f"{base}/{path.removeprefix('v1/') if base.endswith('/v1') else path}", encoded=True)
+        if base.endswith("/v1"):  # the configured URL has the prefix already
+            path = path.removeprefix("v1/")
+        return URL(f"{base}/{path}", encoded=True)
 
     def path_of(self, url: URL) -> str | None:
         """Return the path under the provider's name that leads to a URL, or None if there is none."""
         path = str(url).removeprefix(str(self.base).rstrip("/") + "/")
+        # For a URL outside of the base, or one whose `/v1` would be changed, the path would lead somewhere else.
         return path if str(self.url(path)) == str(url) else None
 
 
@@ -64,7 +67,7 @@ def forward_proxy(name: str, url: URL) -> str | None:
     Raises:
         ValueError: The proxy is not an HTTP proxy. Ignoring it would send prompts on a path that the user ruled out.
     """
-    proxies = getproxies()
+    proxies = getproxies()  # the keys are the variables' prefixes: "https", "http", "all" and "no"
     kind = url.scheme if url.scheme in proxies else "all"
     if kind not in proxies or _bypasses_proxy(url, proxies.get("no", "")):
         return None
@@ -83,7 +86,7 @@ def _bypasses_proxy(url: URL, no_proxy: str) -> bool:
         domain = "." + entry.removeprefix("*.").lstrip(".")
         if entry == "*" or f".{url.host}".endswith(domain) or f".{url.host}:{url.port}".endswith(domain):
             return True
-        with suppress(ValueError):
+        with suppress(ValueError):  # the host is no IP address, or the entry is no CIDR range
             if ip_address(url.host or "") in ip_network(entry, strict=False):
                 return True
     return False
@@ -101,6 +104,8 @@ def trusted_certificates() -> ssl.SSLContext:
             log.warning(
                 "Cannot load the CA certificates in %s=%s: %s. In a pod, put the file in a volume, because the gate "
                 "cannot read the agent's image.",
-                *(name, file, error),
+                name,
+                file,
+                error,
             )
     return context

@@ -15,7 +15,7 @@ from aiohttp import ClientResponse, web
 from yarl import URL
 
 from agentscaler_gate.egress.body import ALL_BODIES_BYTES, MAX_BODY_BYTES
-from agentscaler_gate.egress.hold import REFUSAL_SECONDS
+from agentscaler_gate.egress.hold.retry_rules import QUICK_ERROR_SECONDS
 from agentscaler_gate.egress.upstream import forward_proxy
 from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import status, until_metrics
@@ -147,7 +147,7 @@ async def test_a_slow_upload_does_not_make_a_refusal_look_like_finished_work(sta
     statuses = [503, 200]
 
     async def respond(request: web.BaseRequest) -> web.Response:
-        await asyncio.sleep(REFUSAL_SECONDS * (statuses[0] == 503))
+        await asyncio.sleep(QUICK_ERROR_SECONDS * (statuses[0] == 503))
         while await request.content.readany():
             pass
         return web.Response(status=statuses.pop(0))

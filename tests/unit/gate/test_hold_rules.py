@@ -8,7 +8,7 @@ from itertools import pairwise
 import pytest
 
 from agentscaler_gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailures
-from agentscaler_gate.egress.rate_limit import BLOCKED_SECONDS, PROMPT_SECONDS, RateLimits
+from agentscaler_gate.egress.rate_limit import BRIEF_HOLD_SECONDS, MAX_BLOCKED_HOLD_SECONDS, RateLimits
 from agentscaler_gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
 from agentscaler_gate.provider_wait.cutoffs import RATE_LIMIT_SECONDS
 from agentscaler_gate.provider_wait.holding import (
@@ -40,7 +40,10 @@ def holds(limits, call=CHAT, *, runs_queue=False):
     """Throttle a call. Return the hold of a first attempt, of a repeated one, and of one that states its hold."""
     kind = limits.kind(*call)
     kind.throttled_at = 1
-    found = (limits.deadlines(kind, 1, 1, earlier_seconds=each, runs_queue=runs_queue) for each in (None, 3, -math.inf))
+    found = (
+        limits.deadlines(kind, 1, 1, earlier_seconds=seconds, runs_queue=runs_queue, has_max_hold_header=has_header)
+        for seconds, has_header in ((None, False), (3, False), (None, True))
+    )
     return [min((each.at - 1 for each in deadlines), default=math.inf) for deadlines in found]
 
 
@@ -55,11 +58,11 @@ def test_the_prompt_and_headers_of_one_attempt_do_not_change_the_kind():
 def test_a_client_with_retries_can_fall_back_while_no_call_gets_through():
     limits = RateLimits()
     limits.kind(*CHAT).refused_since = 1
-    assert holds(limits) == [PROMPT_SECONDS, BLOCKED_SECONDS - 3, math.inf], "the pod may just be new"
-    limits.kind(*CHAT).refused_since = -BLOCKED_SECONDS
-    assert holds(limits) == [PROMPT_SECONDS, PROMPT_SECONDS, math.inf], "such calls have never worked"
+    assert holds(limits) == [BRIEF_HOLD_SECONDS, MAX_BLOCKED_HOLD_SECONDS - 3, math.inf], "the pod may just be new"
+    limits.kind(*CHAT).refused_since = -MAX_BLOCKED_HOLD_SECONDS
+    assert holds(limits) == [BRIEF_HOLD_SECONDS, BRIEF_HOLD_SECONDS, math.inf], "such calls have never worked"
     limits.kind(*CHAT).succeeded(0, failures=0)
-    assert holds(limits) == [PROMPT_SECONDS, BLOCKED_SECONDS - 3, math.inf]
+    assert holds(limits) == [BRIEF_HOLD_SECONDS, MAX_BLOCKED_HOLD_SECONDS - 3, math.inf]
     assert holds(limits, runs_queue=True) == [0, 0, 0], "the queued runs may use another key"
 
 
@@ -122,7 +125,7 @@ def test_a_partial_limit_passes_through(other):
     limits.kind(*other).succeeded(-300, failures=0)
     assert holds(limits) == [0, 0, 0]
     holds(limits, other)
-    assert holds(limits) == [PROMPT_SECONDS, math.inf, math.inf]
+    assert holds(limits) == [BRIEF_HOLD_SECONDS, math.inf, math.inf]
 
 
 @pytest.mark.parametrize(("is_throttled", "longest"), [(False, 5), (True, 10)])

@@ -52,7 +52,7 @@ _CALLS: Final = ("input", "arguments", "function_call", "functionCall")
 _REASONS: Final = ("finish_reason", "finishReason", "stop_reason", "done_reason")
 """The names of the finish reason in the different APIs."""
 _MAX_VALUES: Final = 200_000
-"""A parsed value takes about 100 bytes, so a response with more of them is not parsed."""
+"""The most JSON values that are parsed, because each takes about 100 bytes. The number of commas estimates it."""
 _VECTOR: Final = re.compile(rb'"(?:embeddings?|values|float|u?int8|u?binary|base64)"\s*:[\s\[]*+(?:-?[0-9]|"[^"])')
 """The beginning of an embedding with at least one value, as numbers or in base64."""
 _NO_VECTOR: Final = re.compile(rb'"(?:embedding|values)"\s*:\s*(?:\[\s*\]|null|"")')
@@ -69,7 +69,8 @@ def judge_embeddings(body: bytes | bytearray, *, ended: bool) -> Skipped | None:
     has_error = b"error" in value_offsets and not body.startswith(b"null", value_offsets[b"error"])
     if has_trailing_data or has_error:
         return Skipped.UNFINISHED
-    return None if _VECTOR.search(body) and not _NO_VECTOR.search(body) else Skipped.EMPTY
+    has_only_filled_vectors = _VECTOR.search(body) and not _NO_VECTOR.search(body)
+    return None if has_only_filled_vectors else Skipped.EMPTY
 
 
 def judge_generation(
@@ -92,13 +93,15 @@ def judge_generation(
         return error.reason
     except (ValueError, RecursionError):
         return Skipped.UNFINISHED
-    return Skipped.UNFINISHED if is_json and not answer.is_json else answer.verdict()
+    if is_json and not answer.has_valid_json:
+        return Skipped.UNFINISHED
+    return answer.verdict()
 
 
 def _events(body: bytes | bytearray) -> Iterator[bytes]:
     """Yield the data of each server-sent event."""
     *events, rest = EVENT_END.split(bytes(body))
-    if rest.strip():
+    if rest.strip():  # the stream stops in the middle of an event
         raise _NotAnAnswerError(Skipped.UNFINISHED)
     for event in events:
         if data := [line.removeprefix(b"data:") for line in event.splitlines() if line.startswith(b"data:")]:
@@ -123,7 +126,7 @@ class _Answer:
         self._calls_tools = False
 
     @property
-    def is_json(self) -> bool:
+    def has_valid_json(self) -> bool:
         """Whether the text of each choice is a JSON document. A call of a tool takes the place of the answer."""
         if self._calls_tools:
             return True
@@ -138,7 +141,7 @@ class _Answer:
 
     def read(self, data: bytes | bytearray) -> None:
         """Read the whole response, or the data of one event."""
-        if data.strip() == b"[DONE]":
+        if data.strip() == b"[DONE]":  # the last event of OpenAI's chat streams
             self._ended = True
             return
         if data.count(b",") > _MAX_VALUES:
@@ -154,13 +157,18 @@ class _Answer:
         if not self._ended or not self._finished_choices or unfinished_choices:
             return Skipped.UNFINISHED
         texts = ["".join(self._content_by_choice[index]) for index in sorted(self._finished_choices)]
-        return hashlib.sha256(ascii(texts).encode()).digest() if all(map(str.strip, texts)) else Skipped.EMPTY
+        if not all(text.strip() for text in texts):
+            return Skipped.EMPTY
+        return hashlib.sha256(ascii(texts).encode()).digest()
 
     def _read_document(self, document: dict[str, Any]) -> None:
         """Find the choices of a document. In an API without a list of choices, the document is the only one."""
+        # The type of an event is removed, because `_collect` would take it for the type of a piece of content.
         kind = str(document.pop("type", ""))
-        self._ended |= kind in ("message_stop", "response.completed")
-        if kind.startswith("response."):  # the last event of OpenAI's Responses repeats the whole answer
+        if kind in ("message_stop", "response.completed"):  # the last events of Anthropic and of OpenAI's Responses
+            self._ended = True
+        if kind.startswith("response."):
+            # The last event of OpenAI's Responses repeats the whole answer, so the earlier ones are skipped.
             if kind == "response.completed":
                 self._read_choice("0", document.get("response"))
         elif isinstance(choices := document.get("choices", document.get("candidates")), list):
@@ -193,9 +201,9 @@ class _Answer:
                 change while the request stays the same.
         """
         if isinstance(value, list):
-            for each in value:
-                self._collect(each, content)
-        if not isinstance(value, dict) or value.get("thought"):
+            for item in value:
+                self._collect(item, content)
+        if not isinstance(value, dict) or value.get("thought"):  # Google marks the model's reasoning with `thought`
             return
         kind = str(value.get("type") or "text")
         names_sources = any(map(value.get, _SOURCES))
@@ -204,7 +212,8 @@ class _Answer:
             raise _NotAnAnswerError(Skipped.EMPTY if kind == "refusal" else Skipped.EXTERNAL)
         if kind == "reasoning":
             return
-        self._calls_tools |= "name" in value or any(map(value.get, _CALLS))
+        if "name" in value or any(map(value.get, _CALLS)):  # `name` is that of the tool
+            self._calls_tools = True
         content.extend(text for name in _TEXTS if isinstance(text := value.get(name), str))
         content.extend(json.dumps(call) for name in _CALLS if (call := value.get(name)) and isinstance(call, dict))
         for name in _CONTAINERS:

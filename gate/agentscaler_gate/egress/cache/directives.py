@@ -54,29 +54,36 @@ class Freshness:
         """Read the headers of a response that has just arrived."""
         now = time.time()
         date = _timestamp(headers.get("Date", "")) or now
-        return cls(max(_seconds(headers.get("Age", "")), now - date), _lifetime_seconds(headers, date))
+        # Both `Age` and `Date` can show that the response is not new. The RFC takes the greater age (section 4.2.3).
+        age_seconds = max(_seconds(headers.get("Age", "")), now - date)
+        return cls(age_seconds, _lifetime_seconds(headers, date))
 
 
 def _lifetime_seconds(headers: Mapping[str, str], date: float) -> float:
     """Return the age up to which the provider allows reuse: 0 if it forbids that, and infinity if it sets no limit."""
-    # Providers mark every stream `no-cache` for the sake of browsers, so that directive is no objection.
     given = _directives(headers, "cache-control")
+    # Providers mark every stream `no-cache` for the sake of browsers, so that directive is no objection.
+    forbids_storing = bool(given.keys() & {"no-store", "private"})
     # A response cannot be reused if it varies with a header that the cache's key ignores. Accept-Encoding is an
     # exception, because the proxy sends the same value with every call.
     varying = _directives(headers, "vary").keys() - {"accept-encoding"}
-    if given.keys() & {"no-store", "private"} or "*" in varying or any(map(PER_REQUEST_HEADER.fullmatch, varying)):
+    if forbids_storing or "*" in varying or any(map(PER_REQUEST_HEADER.fullmatch, varying)):
         return 0.0
+    # `s-maxage` takes precedence over `max-age`, and both over `Expires` (section 4.2.1).
     if (max_age := given.get("s-maxage", given.get("max-age"))) is not None:
         return _seconds(max_age)
     return _timestamp(headers["Expires"]) - date if "Expires" in headers else math.inf
 
 
 def _directives(headers: Mapping[str, str], *names: str) -> dict[str, str]:
+    """Parse the headers with these names. `no-store, max-age=5` gives `{"no-store": "", "max-age": "5"}`."""
     text = ",".join(value.lower() for name, value in headers.items() if name.lower() in names)
-    return dict(each.strip().partition("=")[::2] for each in text.split(","))
+    directives = (directive.strip().partition("=") for directive in text.split(","))
+    return {name: argument for name, _, argument in directives}
 
 
 def _seconds(text: str) -> float:
+    """Parse a whole number of seconds, which may be quoted. An invalid one is 0."""
     digits = re.fullmatch(r'"?([0-9]+)"?', text)
     return float(digits[1]) if digits else 0.0
 

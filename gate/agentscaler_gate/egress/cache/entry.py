@@ -35,8 +35,8 @@ class Entry:
         tokens: The token counts in the response.
         created_at: When the provider created the response.
         lifetime_seconds: The age up to which the provider allows reuse.
-        seen_at: When a caller last got the response or asked for it again.
-        content: A hash of the generated content. Embeddings have none, because no agent asks for a better vector.
+        seen_at: When the agent last got the response or asked for it again.
+        content_hash: A hash of the generated content. Embeddings have none, as no agent asks for a better vector.
         equal_answers: How many responses in a row had this content.
     """
 
@@ -46,20 +46,21 @@ class Entry:
     created_at: float
     lifetime_seconds: float
     seen_at: float
-    content: bytes | None = None
+    content_hash: bytes | None = None
     equal_answers: int = 1
 
     @property
     def size_bytes(self) -> int:
         """The memory that the entry uses."""
-        headers = (each for header in self.headers for each in (header, *header))
+        # `sys.getsizeof` does not include the items of a tuple, so each tuple is listed together with its items.
+        headers = (part for header in self.headers for part in (header, *header))
         parts = (
             self.body,
             *self.body,
             self.tokens,
             self.headers,
             *headers,
-            self.content,
+            self.content_hash,
             self.created_at,
             self.seen_at,
         )
@@ -70,7 +71,8 @@ class Entry:
 
         `only_new_runs_since` returns whether all of the agent's work began after a time, and no run has failed since.
         """
-        if self.content is None or self.equal_answers >= SETTLED_ANSWERS:
+        is_embedding = self.content_hash is None
+        if is_embedding or self.equal_answers >= SETTLED_ANSWERS:  # asking again would give the same answer
             return False
         return now - self.seen_at < RETRY_SECONDS and not only_new_runs_since(self.seen_at)
 

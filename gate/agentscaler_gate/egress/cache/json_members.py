@@ -15,7 +15,9 @@ _TOKEN: Final = re.compile(rb'"(?:[^"\\]++|\\.)*+"?|[][{}]', re.DOTALL)
 """A whole string, or one bracket. Matching strings as a whole skips the brackets inside them."""
 _COLON: Final = re.compile(rb"\s*:\s*")
 _MAX_NAME_BYTES: Final = 64
+"""Longer names are cut off, which bounds the memory. The names that the cache knows are all shorter."""
 _MAX_MEMBERS: Final = 256
+"""The most members of one object, which bounds the memory too."""
 
 
 def members(document: bytes | bytearray, start: int = 0) -> tuple[dict[bytes, int], int] | None:
@@ -34,6 +36,7 @@ def members(document: bytes | bytearray, start: int = 0) -> tuple[dict[bytes, in
         depth += (character in b"[{") - (character in b"]}")
         if depth == 0:
             return found, token.end()
+        # A string that is directly in the object and is followed by a colon is a member's name.
         if depth == 1 and character == ord('"') and (colon := _COLON.match(document, token.end())):
             name = bytes(document[token.start() + 1 : min(token.end() - 1, token.start() + _MAX_NAME_BYTES)])
             if b"\\" in name or name in found or len(found) >= _MAX_MEMBERS:

@@ -94,11 +94,13 @@ def objection(target: Target, path: str, body: bytes | bytearray, scope: Scope) 
     if (document := members(body)) is None:
         return Skipped.MEMBER
     # The body is not parsed. For each member that is set, `offsets` has the position of its value in the body.
-    offsets = {name: offset for name, offset in document[0].items() if not _UNSET.match(body, offset)}
+    all_offsets, _ = document
+    offsets = {name: offset for name, offset in all_offsets.items() if not _UNSET.match(body, offset)}
+    # `store` and `background` make the provider keep state, so they are allowed only with the value false.
     turned_off = {
         name for name in (b"store", b"background") if name in offsets and body.startswith(b"false", offsets[name])
     }
-    is_stored_by_default = path.rstrip("/").endswith("/responses")
+    is_stored_by_default = path.rstrip("/").endswith("/responses")  # OpenAI's Responses API
     provider_stores_response = b"store" not in turned_off and (b"store" in offsets or is_stored_by_default)
     if provider_stores_response:
         return Skipped.STATE
@@ -115,6 +117,7 @@ def objection(target: Target, path: str, body: bytes | bytearray, scope: Scope) 
 def _objection_to_generation(
     model: str, body: bytes | bytearray, offsets: Mapping[bytes, int], scope: Scope
 ) -> Skipped | None:
+    """Return why a generation must not be cached: the provider searches or runs tools, or it is outside the scope."""
     if _SEARCH_MODEL.search(model):
         return Skipped.EXTERNAL
     if b"tools" in offsets and not _are_functions(body, offsets[b"tools"]):
@@ -147,11 +150,13 @@ def _are_functions(body: bytes | bytearray, start: int) -> bool:
 
 
 def _is_function(tool: object) -> bool:
+    """Return whether a parsed tool is one that the agent runs."""
     match tool:
         case {"type": kind}:
             return kind in ("function", "custom")
-        case {"name": _}:
+        case {"name": _}:  # a function of Anthropic or Cohere has no type
             return True
+        # Google names each kind of tool in a key, so any further key may be a tool that the provider runs.
         case {"functionDeclarations": _, **others} | {"function_declarations": _, **others}:
             return not others
     return False

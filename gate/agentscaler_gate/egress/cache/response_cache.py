@@ -76,7 +76,7 @@ class _Flight:
 
 
 class ResponseCache:
-    """The response cache. The runtime's cache holds the entries, and applies the size and TTL that the operator sets.
+    """The response cache. The runtime's cache stores the entries, and applies the size and TTL that the operator sets.
 
     `only_new_runs_since` returns whether all of the agent's current work began after a time, and no run (agent request)
     has failed since. A repeated call then comes from a new run, and is not a retry.
@@ -102,8 +102,8 @@ class ResponseCache:
             ["reason"],
             registry=runtime.metrics.registry,
         )
-        for each in Skipped:
-            self._skipped_total.labels(each)
+        for skipped in Skipped:  # exports each series with the value 0
+            self._skipped_total.labels(skipped)
         for name in providers:
             for direction in ("in", "out"):
                 self._tokens_saved_total.labels(name, direction)
@@ -115,7 +115,7 @@ class ResponseCache:
 
     def accepts(self, request: web.BaseRequest, target: Target, body: Body) -> bool:
         """Return whether a call goes through the cache. If it does not, count the reason."""
-        if self._runtime.cache.limit_bytes <= 0:
+        if self._runtime.cache.limit_bytes <= 0:  # the cache is turned off, so there is no reason to count
             return False
         skipped = self._objection(request, target, body)
         if skipped is not None:
@@ -123,6 +123,7 @@ class ResponseCache:
         return skipped is None
 
     def _objection(self, request: web.BaseRequest, target: Target, body: Body) -> Skipped | None:
+        """Return why a call must not go through the cache, or None."""
         if target.operation is Operation.OTHER or "Upgrade" in request.headers:
             return Skipped.OPERATION
         if Directives.of(request.headers).no_store:
@@ -135,28 +136,33 @@ class ResponseCache:
         """Respond to a call that the cache accepts."""
         max_age_seconds = Directives.of(request.headers).max_age_seconds
         now = time.monotonic()
+        # Path 1: replay a stored response, if it is young enough for both the agent and the provider.
         entry: Entry | None = self._runtime.cache.get(call.key)
         if entry is not None and now - entry.created_at < min(max_age_seconds, entry.lifetime_seconds):
             is_retry = entry.may_be_retried(now, self._only_new_runs_since)
-            entry.seen_at = now
+            entry.seen_at = now  # the next identical call may be a retry of this one
             if not is_retry:
                 return await self._replay(request, call, entry)
             self._skipped_total.labels(Skipped.RETRY).inc()
+        # Path 2: follow a flight, unless the agent demands a response of its own, as with `Cache-Control: no-cache`.
         flight = self._flights.get(call.key)
-        if flight is not None and flight.response.joinable and max_age_seconds > 0:
+        accepts_reuse = max_age_seconds > 0
+        if flight is not None and flight.response.joinable and accepts_reuse:
             shared = await self._follow(request, call, flight)
             if shared is not None:
                 return shared
+        # Path 3: lead a new flight.
         self._runtime.metrics.cache_misses.inc()
         return await self._lead(request, self._start_flight(call))
 
     async def _replay(self, request: web.BaseRequest, call: CachedCall, entry: Entry) -> web.StreamResponse:
+        """Respond with a stored response."""
         call.body.release()
         self._runtime.metrics.cache_hits.inc()
         self._count_saved(call.provider, entry.tokens)
         response = _hit_response(entry.headers, time.monotonic() - entry.created_at)
         response.content_length = sum(map(len, entry.body))
-        return await _stream(request, response, entry.pieces(), lambda: True)
+        return await _stream(request, response, entry.pieces(), is_complete=lambda: True)
 
     async def _follow(self, request: web.BaseRequest, call: CachedCall, flight: _Flight) -> web.StreamResponse | None:
         """Share the response to an identical call. Return None if that failed, so that this call is sent itself."""
@@ -164,13 +170,16 @@ class ResponseCache:
         try:
             with response.reader() as reader:
                 head = await response.wait_for_head()
-                if head is None or head.status != 200 or not (freshness := Freshness.of(head.headers)).is_fresh:
+                if head is None or head.status != 200:
+                    return None
+                freshness = Freshness.of(head.headers)
+                if not freshness.is_fresh:  # the provider does not allow the response to be reused
                     return None
                 call.body.release()
                 self._runtime.metrics.cache_hits.inc()
                 try:
                     reply = _hit_response(_headers_to_replay(head), freshness.age_seconds)
-                    return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
+                    return await _stream(request, reply, response.pieces(reader), is_complete=lambda: response.ended)
                 finally:
                     self._count_saved(call.provider, response.tokens.counted())
         finally:
@@ -182,6 +191,7 @@ class ResponseCache:
         try:
             with response.reader() as reader:
                 head = await response.wait_for_head()
+                # The flight has ended with a connection error instead of a status, so the client gets one too.
                 if head is None and response.broken:
                     Client(request).abort()
                     return Written(status=502)
@@ -189,7 +199,7 @@ class ResponseCache:
                     return refusal(502, "The call to the provider failed inside the gate. See the gate's log.", 1)
                 reply = ProxiedResponse(status=head.status, reason=head.reason, headers=head.headers)
                 reply.headers[RESULT_HEADER] = "miss"
-                return await _stream(request, reply, response.pieces(reader), lambda: response.ended)
+                return await _stream(request, reply, response.pieces(reader), is_complete=lambda: response.ended)
         finally:
             self._cancel_if_unread(flight)
 
@@ -199,7 +209,7 @@ class ResponseCache:
 
         async def send() -> None:
             result = await call.send(response)
-            if isinstance(result, web.Response):
+            if isinstance(result, web.Response):  # an error that was not streamed, so the readers do not have it yet
                 await response.refuse(result)
 
         def done(task: asyncio.Task[None]) -> None:
@@ -209,9 +219,8 @@ class ResponseCache:
                 log.error("A cached call failed unexpectedly: %s", reason(error))
 
         call.body.detach()
-        flight = _Flight(
-            call.key, call.operation, asks_for_json(call.body.content), response, asyncio.create_task(send())
-        )
+        is_json = asks_for_json(call.body.content)
+        flight = _Flight(call.key, call.operation, is_json, response, asyncio.create_task(send()))
         self._flights[call.key] = flight
         flight.task.add_done_callback(done)
         return flight
@@ -225,7 +234,7 @@ class ResponseCache:
 
     def _settle(self, flight: _Flight) -> None:
         """Stop accepting readers, and store the response if it is worth replaying."""
-        if flight.settled:
+        if flight.settled:  # both the end of its task and the departure of its last client settle a flight
             return
         flight.settled = True
         flight.response.close()
@@ -241,7 +250,8 @@ class ResponseCache:
             if earlier is not None:
                 earlier.seen_at = time.monotonic()
             return
-        if earlier is not None and earlier.content == entry.content:
+        # Count the equal answers in a row. After enough of them, even a retry gets the stored answer. See `Entry`.
+        if earlier is not None and earlier.content_hash == entry.content_hash:
             entry.equal_answers += earlier.equal_answers
         self._runtime.cache.put(flight.key, entry, entry.size_bytes)
 
@@ -273,11 +283,18 @@ def _entry_or_objection(flight: _Flight) -> Entry | Skipped:
     now = time.monotonic()
     tokens = response.tokens.counted()
     return Entry(
-        _headers_to_replay(head), body, tokens, now - freshness.age_seconds, freshness.lifetime_seconds, now, verdict
+        headers=_headers_to_replay(head),
+        body=body,
+        tokens=tokens,
+        created_at=now - freshness.age_seconds,
+        lifetime_seconds=freshness.lifetime_seconds,
+        seen_at=now,
+        content_hash=verdict,
     )
 
 
 def _headers_to_replay(head: web.StreamResponse) -> Headers:
+    """Return the headers for a reused response. A missing `Date` is added, so the client sees when it arrived."""
     kept = tuple((str(name), value) for name, value in head.headers.items() if not _NOT_REPLAYED_HEADER.fullmatch(name))
     return kept if "Date" in head.headers else (*kept, ("Date", formatdate(usegmt=True)))
 
@@ -290,17 +307,17 @@ def _hit_response(headers: Headers, age_seconds: float) -> ProxiedResponse:
 
 
 async def _stream(
-    request: web.BaseRequest, proxied: ProxiedResponse, pieces: AsyncIterator[bytes], ended: Callable[[], bool]
+    request: web.BaseRequest, proxied: ProxiedResponse, pieces: AsyncIterator[bytes], *, is_complete: Callable[[], bool]
 ) -> web.StreamResponse:
-    """Send a response to one client. If the provider broke it off, break it off too."""
+    """Send a response to one client. If it is not complete after its last piece, break the client's connection."""
     try:
         await proxied.prepare(request)
         async for piece in pieces:
             await proxied.write(piece)
-        if ended():
+        if is_complete():
             await proxied.write_eof()
             return proxied
-    except ConnectionError:
+    except ConnectionError:  # the client has disconnected
         return Written(status=499)
     Client(request).abort()
     return Written(status=502)

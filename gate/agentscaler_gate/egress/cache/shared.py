@@ -51,10 +51,13 @@ class SharedResponse:
         self.tokens = TokenUsage()
         self._pool = pool
         self._closed = False
-        self._abandoned = False
+        self._has_lost_reader = False
         self._heard_at = time.monotonic()
+        """When the provider last sent something. Before that, when the call began."""
         self._dropped_bytes = 0
+        """How many bytes have been removed from the start of `content`."""
         self._offsets: dict[object, int] = {}
+        """For each reader, how many bytes of the body it has read."""
         self._changed = asyncio.Event()
 
     @property
@@ -69,7 +72,8 @@ class SharedResponse:
         A reader that has left may have timed out. If its retry could join, clients that retry in turn would keep a hung
         call alive forever.
         """
-        return self.whole and not self._abandoned and time.monotonic() - self._heard_at < MAX_SILENCE_SECONDS
+        may_be_hung = self._has_lost_reader or time.monotonic() - self._heard_at >= MAX_SILENCE_SECONDS
+        return self.whole and not may_be_hung
 
     @property
     def begun(self) -> bool:
@@ -80,14 +84,15 @@ class SharedResponse:
         self, head: ProxiedResponse, first: bytes, rest: ClientResponse, read: Callable[[bytes], None]
     ) -> None:
         """Publish the provider's response."""
-        closed = delimiting_close(rest)
+        connection_close = delimiting_close(rest)
         self.head = head
         await self._append(first)
         while piece := await rest.content.readany():
             read(piece)
             await self._append(piece)
-        if closed is not None and closed.done():
-            closed.result()
+        # If only the close of the connection ends the body, a reset means that it is incomplete. `result` then raises.
+        if connection_close is not None and connection_close.done():
+            connection_close.result()
         self.ended = True
 
     async def refuse(self, error: web.Response) -> None:
@@ -115,7 +120,7 @@ class SharedResponse:
             yield reader
         finally:
             del self._offsets[reader]
-            self._abandoned = True
+            self._has_lost_reader = True
             self._drop_read_part()
 
     def release(self) -> None:
@@ -146,7 +151,9 @@ class SharedResponse:
         """Add a chunk. Once the body no longer fits, wait until all readers have read the buffer, which bounds it."""
         self._heard_at = time.monotonic()
         self.tokens.read(piece)
-        self.whole &= len(piece) <= min(self._pool.free_bytes, MAX_RESPONSE_BYTES - len(self.content))
+        free_bytes = min(self._pool.free_bytes, MAX_RESPONSE_BYTES - len(self.content))
+        if len(piece) > free_bytes:
+            self.whole = False
         self.content += piece
         self._pool.used_bytes += len(piece)
         self._notify()
@@ -157,12 +164,14 @@ class SharedResponse:
         """Free the bytes that every reader has read, unless the whole body is being kept."""
         if self.whole:
             return
-        size = min((each - self._dropped_bytes for each in self._offsets.values()), default=len(self.content))
+        # The slowest reader decides. Without a reader, the whole buffer is freed.
+        size = min((offset - self._dropped_bytes for offset in self._offsets.values()), default=len(self.content))
         del self.content[:size]
         self._dropped_bytes += size
         self._pool.used_bytes -= size
         self._notify()
 
     def _notify(self) -> None:
+        """Wake the tasks that wait for a change at this moment. A task that waits later needs the next change."""
         self._changed.set()
         self._changed.clear()
