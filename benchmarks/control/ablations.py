@@ -57,7 +57,7 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation(
             "a horizon that follows the run time",
-            {"estimators.concurrency.cohorts.horizon": Returns(None)},
+            {"estimators.concurrency.horizon.choose_horizon": Returns(None)},
             (scenario("pool-appears"), x.LONG_RUNS_POOL),
         ),
         Ablation(
@@ -67,11 +67,13 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
         ),
         Ablation("limiting old evidence", {"estimators.concurrency.curve.FLOOR": NEVER}, (scenario("pool-appears"),)),
         Ablation(
-            "the cap for a shared bottleneck", {"estimators.concurrency.backlog.BACKLOG_LOAD": NEVER}, (_DEPENDENCY,)
+            "the cap for a shared bottleneck",
+            {"estimators.concurrency.backlog_signs.BACKLOG_LOAD": NEVER},
+            (_DEPENDENCY,),
         ),
         Ablation(
             "the limit on total concurrency",
-            {"estimators.concurrency.backlog._may_limit": Returns(False)},
+            {"estimators.concurrency.total_limit._may_limit": Returns(False)},
             (x.random_agents(Kind.THRASHING, count=2),),
         ),
         Ablation(
@@ -129,9 +131,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             "headroom for separate queues", {"estimators.demand.routing.SEPARATE_QUEUES": NEVER}, (x.BURSTY_RANDOM_8,)
         ),
         Ablation(
-            "more of it after late runs", {"estimators.demand.routing.MAX_LATENESS_RATIO": 1.0}, (x.BURSTY_RANDOM_8,)
+            "more of it after late runs", {"estimators.demand.safe_load.MAX_LATENESS_RATIO": 1.0}, (x.BURSTY_RANDOM_8,)
         ),
-        Ablation("the minimum utilization", {"estimators.demand.routing.MIN_UTILIZATION": 0.01}, (x.ONE_WORKER,)),
+        Ablation("the minimum utilization", {"estimators.demand.safe_load.MIN_UTILIZATION": 0.01}, (x.ONE_WORKER,)),
         Ablation(
             "no pods that get no traffic", {"estimators.demand.routing.UNEVEN_SECONDS": NEVER}, (scenario("pinned"),)
         ),

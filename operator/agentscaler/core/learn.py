@@ -21,7 +21,8 @@ from agentscaler.core.constraints.replica_requests import requested_replicas, tr
 from agentscaler.core.estimators.concurrency.backlog import learn_backlog
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
 from agentscaler.core.estimators.concurrency.cohorts import gather_cohort
-from agentscaler.core.estimators.concurrency.learning import learn_capacity, remember_runs
+from agentscaler.core.estimators.concurrency.learning import learn_capacity
+from agentscaler.core.estimators.concurrency.run_times import remember_runs
 from agentscaler.core.estimators.demand import queue
 from agentscaler.core.estimators.demand.load import measure_work
 from agentscaler.core.estimators.demand.routing import learn_routing
@@ -32,7 +33,7 @@ from agentscaler.core.estimators.memory.leak_detection import learn_leak
 from agentscaler.core.estimators.memory.regression import learn_footprint
 from agentscaler.core.estimators.memory.usage import learn_usage
 from agentscaler.core.estimators.own_metrics.peak import learn_peak
-from agentscaler.core.estimators.own_metrics.steps import earned_runs, learn_served_load
+from agentscaler.core.estimators.own_metrics.served_load import earned_runs, learn_served_load
 from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.scrapes import watch_timeouts
 from agentscaler.core.estimators.slo.crashes import watch_crashes

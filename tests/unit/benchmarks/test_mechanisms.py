@@ -95,7 +95,7 @@ def test_an_override_does_not_share_memoized_results_with_the_full_core() -> Non
     case = prepare(Profile(steady(0.2, 900), 30).trace(0), variant, 0, reference=False)
     full, changed, again = (
         simulate(case, With(**values)).mean_pods
-        for values in ({}, {"estimators.demand.routing.MIN_UTILIZATION": 0.05}, {})
+        for values in ({}, {"estimators.demand.safe_load.MIN_UTILIZATION": 0.05}, {})
     )
     assert full == again < changed
 

@@ -10,7 +10,7 @@ the operator carries from one decision to the next. `core.learn` updates them at
 - `memory`: How many runs fit into a pod's memory?
 - `slo`: Which objectives does the service miss, and do more pods help?
 - `removal`: Which runs would the removal of a pod interrupt?
-- `provider`: Is the model provider failing?
+- `provider`: Does the model provider have an outage? `provider_signs` reads the metrics for it.
 - `scrapes`: Do slow scrapes reveal an overload that the agent's own metrics hide?
 - `startup`: How long does a new pod take to become ready?
 """

@@ -1,258 +1,180 @@
-"""Is the model provider failing, and do its failures distort the measured load?
+"""Does the model provider have an outage, and do the runs in flight still show the demand?
 
-The *provider* is the model API that the agent calls. Signal names call it *upstream*. During an outage of the provider,
-the runs in flight no longer show the demand. Runs that fail at once make the load look too low. Runs that hang, retry
-or wait for the provider make it look too high. This module detects such times, so that the operator keeps the pods that
-the load needed before the outage.
+The *provider* is the model API that the agent calls. If its calls fail, runs end at once, and the load looks too low.
+If they hang or are retried, runs pile up, and the load looks too high. The provider then *hides the demand*. The
+operator stops following the load in such times, and keeps the pods that the load needed before.
 
-Terms:
+This module answers three questions, from the signs that `provider_signs` reads:
 
-- A *call* is one request from the agent to the provider. One run can make many calls.
-- A call has *failed* if it got a 5xx response or timed out. It was *throttled* if it got HTTP 429.
-- Each pod can have a circuit *breaker*, which *opens* after many failed calls and then lets no calls through. After a
-  wait it is *half-open*, and tests the provider with a trial call.
-- A gate *holds runs* if it keeps them in its queue because of a rate limit or an open breaker.
+1. Since when has there been an *outage*: a time in which calls fail with a 5xx response or a timeout, or in which the
+   pods' circuit breakers stop many runs? `watch_provider` stores that. A rate limit (HTTP 429) is no outage.
+2. Does an outage or a rate limit hide the demand? See `hides_demand`.
+3. Is the outage only *partial*, so that more pods would still be useful? See `most_calls_succeed`.
 
 Invariant: only the provider's calls and the circuit breakers show an outage. Failed runs alone do not, because they may
 be timeouts of an overloaded agent. Missing metrics do not show a recovery.
 
-For example, 2 of 10 calls per second begin to fail. That is above 5 %, so the load counts as distorted. If it goes on
-for 15 minutes, it has become the normal state, and the load counts again. If 6 of the 10 calls fail, the load stays
-distorted however long that lasts.
+For example, 2 of 10 calls per second begin to fail. That is above 5 %, so an outage begins, and hides the demand. It is
+partial, because 8 calls succeed. After 15 minutes, these failures have become the normal state, and the operator
+follows the load again. If 6 of the 10 calls fail, the demand stays hidden however long that lasts.
 """
 
 from __future__ import annotations
 
-from typing import NamedTuple
-
+from agentscaler.core.estimators import provider_signs
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import RATE_SECONDS, Health, SignalName
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.state import RECENT_SECONDS, ControllerState
 from agentscaler.core.model.values import replace
 
 DEGRADED_SHARE = 0.05
-"""From this share of failed or throttled calls, the provider counts as degraded. A healthy one fails a few, too."""
+"""From this share of calls, failures are an outage and 429 responses a rate limit. A healthy provider fails a few."""
 
 DOWN_SHARE = 0.5
-"""From this share of failed or throttled calls, the provider counts as down, however long that lasts."""
-
-MIN_CALLS = 10
-"""The fewest runs in flight at which a lack of completed calls is evidence of an outage.
-
-The operator also gives this number to the circuit breakers, as the calls that they must see before they can open. It is
-low, because an agent makes few calls per minute.
-"""
-
-MIN_FAILURES_PER_MINUTE = 3
-"""Fewer failed calls are no evidence of an outage, although they can be a large share of a quiet service's calls."""
-
-EXTRAPOLATION_TOLERANCE = 0.9
-"""The share of `MIN_FAILURES_PER_MINUTE` that a measured rate has to reach.
-
-Prometheus extrapolates rates, so it can report 3 failures in a minute as slightly fewer than 3.
-"""
-
-REJECTED_SHARE = 0.25
-"""The share of all runs that breakers have to reject to show an outage.
-
-With a lower share, the open breaker of a single pod would change the settings of all other pods.
-"""
-
-WAITING_SHARE = 0.1
-"""If gates hold runs back for the provider for this share of the time, their queues no longer count as load."""
+"""From this share of calls, failures or 429 responses hide the demand, however long they last."""
 
 PARTIAL_OUTAGE_SHARE = 0.4
-"""An outage is *partial* while less than this share of the calls fail.
+"""An outage is partial while less than this share of the calls fail.
 
 Breakers usually open at 50 %, so they stay closed in a partial outage, and the runs still need pods.
 """
 
 LENIENT_PARTIAL_OUTAGE_SHARE = 0.6
-"""Replaces `PARTIAL_OUTAGE_SHARE` if the breakers have the highest failure threshold that the user allows.
-
-Such a breaker stays closed even when half of the calls fail, so the runs still need pods.
-"""
-
-BREAKER_OPEN = 2
-"""The value of the metric `agent_breaker_state` for an open breaker. It is 0 if closed, and 1 if half-open."""
-
-_FAILURE_SIGNALS = (SignalName.UPSTREAM_5XX_RATE, SignalName.UPSTREAM_TIMEOUT_RATE)
-"""The rates that add up to the failed calls. Responses with HTTP 429 are counted separately."""
-
-_OUTAGE_SIGNALS = (
-    *_FAILURE_SIGNALS,
-    SignalName.UPSTREAM_429_RATE,
-    SignalName.BREAKER_STATE,
-    SignalName.REJECTED_BREAKER_RATE,
-    SignalName.UPSTREAM_CALL_RATE,
-    SignalName.ERROR_RATIO,
-)
-"""The signals in which an outage can show."""
+"""Replaces `PARTIAL_OUTAGE_SHARE` for *lenient* breakers, which stay closed even when half of the calls fail."""
 
 
-class _CallShares(NamedTuple):
-    """The shares of the last minute's calls that the provider did not serve."""
-
-    failed: float
-    """The calls that got a 5xx response or timed out."""
-    throttled: float
-    """The calls that got HTTP 429."""
+# Since when has there been an outage?
 
 
 def watch_provider(ctx: DecisionContext) -> ControllerState:
-    """Track since when the provider has been failing or healthy, and when a call to it last completed."""
+    """Store when the current outage or the current healthy time began, and when a call last completed."""
     state = ctx.state
-    is_health_known = (
-        ctx.value(SignalName.UPSTREAM_5XX_RATE) is not None or ctx.value(SignalName.BREAKER_STATE) is not None
-    )
-    # Missing metrics prove nothing. A known outage therefore continues, and a healthy time has to start again.
-    if not is_health_known:
-        failing_since = state.upstream_bad_since
+    outage_since = state.upstream_bad_since
+    healthy_since = state.upstream_calm_since
+
+    if not _is_health_known(ctx):
+        # Missing metrics prove nothing. A known outage therefore continues, and a healthy time has to start again.
         healthy_since = None
     elif _shows_outage(ctx):
-        failing_since = state.upstream_bad_since or ctx.now
+        outage_since = outage_since or ctx.now
         healthy_since = None
     else:
-        failing_since = None
-        healthy_since = state.upstream_calm_since or ctx.now
+        outage_since = None
+        healthy_since = healthy_since or ctx.now
+
+    # `provider_signs.calls_hang` needs this time.
     called_at = ctx.now if ctx.value(SignalName.UPSTREAM_CALL_RATE) else state.called_at
-    return replace(state, upstream_bad_since=failing_since, upstream_calm_since=healthy_since, called_at=called_at)
+    return replace(state, upstream_bad_since=outage_since, upstream_calm_since=healthy_since, called_at=called_at)
+
+
+def _is_health_known(ctx: DecisionContext) -> bool:
+    """Return whether the pods report their failed calls, or the state of their breakers."""
+    return ctx.value(SignalName.UPSTREAM_5XX_RATE) is not None or ctx.value(SignalName.BREAKER_STATE) is not None
 
 
 def _shows_outage(ctx: DecisionContext) -> bool:
-    """Return whether many calls fail, or breakers that are not closed reject many runs.
-
-    The breaker state alone is weak evidence. The signal is the worst state of any one pod, and a breaker stays
-    half-open until its pod makes the next call. Rejected runs must therefore confirm the state. This second test finds
-    an outage in which the trial calls hang, so that no call is counted as failed.
-    """
-    if _call_shares(ctx).failed >= DEGRADED_SHARE:
+    """Return whether the metrics of the last minute show an outage."""
+    if provider_signs.call_shares(ctx).failed >= DEGRADED_SHARE:
         return True
-    is_open_or_half_open = bool(ctx.value(SignalName.BREAKER_STATE))
-    return is_open_or_half_open and _breakers_reject(ctx, REJECTED_SHARE)
+    # An open breaker lets only trial calls through. If those hang, no call is counted as failed, so the breakers have
+    # to show the outage. Their state alone is weak evidence: it may be that of a single pod, and it stays half-open
+    # until that pod makes its next call. Stopped runs must therefore confirm it.
+    return provider_signs.is_breaker_open_or_half_open(ctx) and provider_signs.breakers_stop_many_runs(ctx)
+
+
+def _outage_seconds(ctx: DecisionContext) -> float | None:
+    """Return how long the current outage has lasted, or None if there is none."""
+    outage_since = ctx.state.upstream_bad_since
+    return None if outage_since is None else ctx.now - outage_since
 
 
 def is_unobservable(ctx: DecisionContext) -> bool:
-    """Return whether an outage could go unnoticed, because the load or one of `_OUTAGE_SIGNALS` is unknown.
-
-    A signal whose query returned no series (health Empty) is no problem. The service then has nothing of that kind to
-    count, for example because it has no breaker.
-    """
-    return ctx.is_load_unknown or any(
-        ctx.value(name) is None and ctx.observation.signal(name).health is not Health.EMPTY for name in _OUTAGE_SIGNALS
-    )
+    """Return whether an outage could go unnoticed, because metrics are missing."""
+    return ctx.is_load_unknown or provider_signs.has_failed_query(ctx)
 
 
-def is_throttled(ctx: DecisionContext) -> bool:
-    """Return whether the provider is rate limiting, so that more concurrency only causes more 429 responses."""
-    return _call_shares(ctx).throttled >= DEGRADED_SHARE
-
-
-def is_failing(ctx: DecisionContext) -> bool:
-    """Return whether the provider is known to fail or to throttle calls, and that distorts the load."""
-    has_known_problem = ctx.state.upstream_bad_since is not None or is_throttled(ctx)
-    return has_known_problem and hides_demand(ctx)
-
-
-def gates_hold_runs(ctx: DecisionContext) -> bool:
-    """Return whether gates keep new runs in their queues because of a rate limit or an outage that still lasts."""
-    problem_still_lasts = is_throttled(ctx) or _is_breaker_open(ctx)
-    return problem_still_lasts and ctx.amount(SignalName.PROVIDER_WAIT_RATIO) >= WAITING_SHARE
+# Is the demand hidden?
 
 
 def hides_demand(ctx: DecisionContext) -> bool:
-    """Return whether the provider's problems are so large that running and queued runs no longer show the demand.
+    """Return whether the provider's problems are so large that running and queued runs no longer show the demand."""
+    shares = provider_signs.call_shares(ctx)
 
-    A few 429 responses do not count, because they accompany high load. Failures of 5 to 50 % of the calls count only
-    for the first 15 minutes (`RECENT_SECONDS`). After that, they are the normal state of this service, and the operator
-    has to follow its load again.
-    """
-    shares = _call_shares(ctx)
-    if shares.throttled >= DOWN_SHARE or gates_hold_runs(ctx) or _breakers_reject_most_runs(ctx) or _calls_hang(ctx):
+    # A few 429 responses accompany any high load, so a rate limit counts only if it refuses half of the calls.
+    if shares.throttled >= DOWN_SHARE:
         return True
-    failing_since = ctx.state.upstream_bad_since
-    has_lasted_long = failing_since is not None and ctx.now - failing_since > RECENT_SECONDS
-    return shares.failed >= (DOWN_SHARE if has_lasted_long else DEGRADED_SHARE)
+    # Runs that wait for the provider make the load look too high. Runs that breakers reject make it look too low.
+    if gates_hold_runs(ctx) or provider_signs.calls_hang(ctx) or provider_signs.breakers_reject_most_runs(ctx):
+        return True
+
+    # Some providers always fail a part of their calls, and the operator would never scale their services again. After
+    # 15 minutes (`RECENT_SECONDS`), an outage therefore hides the demand only if half of the calls fail.
+    outage_seconds = _outage_seconds(ctx)
+    are_failures_normal = outage_seconds is not None and outage_seconds > RECENT_SECONDS
+    return shares.failed >= (DOWN_SHARE if are_failures_normal else DEGRADED_SHARE)
+
+
+def is_failing(ctx: DecisionContext) -> bool:
+    """Return whether the demand is hidden, and an outage or a rate limit is known to be the cause.
+
+    Other estimators ask this before they blame slow or failed runs on the pods. It is stricter than `hides_demand`, for
+    which it is enough that no call completes.
+    """
+    has_outage = ctx.state.upstream_bad_since is not None
+    return (has_outage or is_throttled(ctx)) and hides_demand(ctx)
+
+
+def is_throttled(ctx: DecisionContext) -> bool:
+    """Return whether the provider applies a rate limit, so that more concurrency only causes more 429 responses."""
+    return provider_signs.call_shares(ctx).throttled >= DEGRADED_SHARE
+
+
+def gates_hold_runs(ctx: DecisionContext) -> bool:
+    """Return whether gates keep new runs in their queues until a rate limit ends, or until their breaker closes."""
+    # The metric of the wait looks back in time, and still shows a wait after its cause has ended.
+    cause_still_lasts = is_throttled(ctx) or provider_signs.is_breaker_open(ctx)
+    return cause_still_lasts and provider_signs.runs_waited_in_gates(ctx)
+
+
+# Is the outage only partial?
 
 
 def most_calls_succeed(ctx: DecisionContext) -> bool:
-    """Return whether the outage is known to be partial, so that more pods would let the unaffected runs proceed.
-
-    The share of failed calls covers the last minute. Early in an outage, that minute includes healthy time, and the
-    share is too low. The function therefore scales the share up to the time that the outage has lasted. For example, 30
-    s into an outage, 25 % of the last minute's calls have failed. Since the outage began, 25 % * 60 / 30 = 50 % have
-    failed, which is above `PARTIAL_OUTAGE_SHARE`.
-    """
-    failing_since = ctx.state.upstream_bad_since
-    if failing_since is None or is_throttled(ctx):
+    """Return whether the outage is known to be partial. More pods then let the unaffected runs proceed."""
+    outage_seconds = _outage_seconds(ctx)
+    if outage_seconds is None:
         return False
+    if is_throttled(ctx):  # The calls of more pods would only get more 429 responses.
+        return False
+
+    failed_share = _failed_share_during_outage(ctx, outage_seconds)
+    if failed_share is None:
+        return False
+    return failed_share < (LENIENT_PARTIAL_OUTAGE_SHARE if _are_breakers_lenient(ctx) else PARTIAL_OUTAGE_SHARE)
+
+
+def _failed_share_during_outage(ctx: DecisionContext, outage_seconds: float) -> float | None:
+    """Return the share of the calls that have failed during the outage, or None if it is too early to say.
+
+    The measured share covers the last minute (`RATE_SECONDS`). Early in an outage, that minute includes healthy time,
+    so a total outage would look partial. The function therefore scales the share up. For example, 30 s into an outage,
+    25 % of the last minute's calls have failed. Since the outage began, 25 % * 60 / 30 = 50 % have failed.
+    """
     # The scaling needs half a minute of data, and assumes a steady rate of calls. An open breaker lets few calls
     # through, so the healthy calls from before the outage would outnumber them. In that case, wait until the outage
     # covers the whole minute.
-    outage_seconds = ctx.now - failing_since
-    has_breaker_opened = _breakers_reject(ctx, min_share=0.0)
-    required_seconds = RATE_SECONDS if has_breaker_opened else RATE_SECONDS / 2
+    required_seconds = RATE_SECONDS if provider_signs.breakers_stop_any_runs(ctx) else RATE_SECONDS / 2
     if outage_seconds < required_seconds:
-        return False
-    failed_share = _call_shares(ctx).failed * max(RATE_SECONDS / outage_seconds, 1.0)
-
-    lets_runs_continue = _has_highest_threshold(ctx) and not _breakers_reject(ctx, REJECTED_SHARE)
-    return failed_share < (LENIENT_PARTIAL_OUTAGE_SHARE if lets_runs_continue else PARTIAL_OUTAGE_SHARE)
+        return None
+    scale = max(RATE_SECONDS / outage_seconds, 1.0)  # After a minute, no healthy time is left to correct for.
+    return provider_signs.call_shares(ctx).failed * scale
 
 
-def _call_shares(ctx: DecisionContext) -> _CallShares:
-    """Return the shares of the last minute's calls that failed or were throttled. Very few such calls count as 0."""
-    failed_rate = sum(map(ctx.amount, _FAILURE_SIGNALS))
-    throttled_rate = ctx.amount(SignalName.UPSTREAM_429_RATE)
-    # Without a call counter, the rate of runs is a lower bound, because each run makes at least one call.
-    call_rate = max(
-        ctx.amount(SignalName.UPSTREAM_CALL_RATE),
-        ctx.amount(SignalName.REQUEST_RATE_60),
-        failed_rate + throttled_rate,
-    )
-    min_rate = EXTRAPOLATION_TOLERANCE * MIN_FAILURES_PER_MINUTE / RATE_SECONDS
-    return _CallShares(
-        failed=failed_rate / call_rate if failed_rate >= min_rate else 0.0,
-        throttled=throttled_rate / call_rate if throttled_rate >= min_rate else 0.0,
-    )
+def _are_breakers_lenient(ctx: DecisionContext) -> bool:
+    """Return whether the breakers have the highest failure threshold that the user allows, and let most runs through.
 
-
-def _calls_hang(ctx: DecisionContext) -> bool:
-    """Return whether many runs are in flight, but calls have recently stopped completing.
-
-    A call is counted only when it ends. If all calls hang, the share of failed calls therefore shows no outage.
+    The operator gives an agent's own breaker that threshold during an outage (see `sizing.breaker`).
     """
-    no_call_completes = ctx.value(SignalName.UPSTREAM_CALL_RATE) == 0
-    calls_completed_recently = ctx.now - ctx.state.called_at < RECENT_SECONDS
-    return no_call_completes and calls_completed_recently and ctx.amount(SignalName.IN_FLIGHT) >= MIN_CALLS
-
-
-def _is_breaker_open(ctx: DecisionContext) -> bool:
-    """Return whether the breaker of at least one pod is open."""
-    return ctx.amount(SignalName.BREAKER_STATE) >= BREAKER_OPEN
-
-
-def _breakers_reject(ctx: DecisionContext, min_share: float) -> bool:
-    """Return whether open breakers make runs wait in the gates, or reject more than `min_share` of the arriving runs.
-
-    If the pods export no counter of rejected runs, an open breaker is enough.
-    """
-    if _is_breaker_open(ctx) and gates_hold_runs(ctx):
-        return True
-    rejected_rate = ctx.value(SignalName.REJECTED_BREAKER_RATE)
-    if rejected_rate is None:
-        return _is_breaker_open(ctx)
-    arrival_rate = rejected_rate + ctx.amount(SignalName.REQUEST_RATE_60)
-    return rejected_rate > min_share * arrival_rate
-
-
-def _breakers_reject_most_runs(ctx: DecisionContext) -> bool:
-    """Return whether a breaker is open, and more runs are rejected than completed."""
-    most_are_rejected = ctx.amount(SignalName.REJECTED_BREAKER_RATE) > ctx.amount(SignalName.REQUEST_RATE_60)
-    return most_are_rejected and _is_breaker_open(ctx)
-
-
-def _has_highest_threshold(ctx: DecisionContext) -> bool:
-    """Return whether the breaker's failure threshold is at the top of the range that the user allows."""
     allowed = ctx.policy.breaker.failure_rate_threshold_percent
-    return allowed is not None and ctx.current.breaker.failure_rate_threshold_percent == allowed.max
+    has_highest_threshold = allowed is not None and ctx.current.breaker.failure_rate_threshold_percent == allowed.max
+    return has_highest_threshold and not provider_signs.breakers_stop_many_runs(ctx)

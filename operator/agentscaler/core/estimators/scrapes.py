@@ -97,7 +97,8 @@ def timed_out_pods(ctx: DecisionContext) -> float:
 
 def most_time_out(ctx: DecisionContext) -> bool:
     """Return whether the scrapes of more than half of the replicas time out."""
-    return 2 * timed_out_pods(ctx) > ctx.target.replicas > 0
+    replicas = ctx.target.replicas
+    return replicas > 0 and 2 * timed_out_pods(ctx) > replicas
 
 
 def probes_fail(ctx: DecisionContext) -> bool:
@@ -132,9 +133,10 @@ def may_be_unrelated(ctx: DecisionContext) -> bool:
 def trial_replicas(ctx: DecisionContext) -> int:
     """Return the replicas that the last step has asked for, or 0 if scrapes do not time out now."""
     episode = ctx.state.scrape_timeouts
-    if episode is None or episode.since is None:
+    if episode is None:
         return 0
-    return episode.replicas
+    have_timeouts_stopped = episode.since is None
+    return 0 if have_timeouts_stopped else episode.replicas
 
 
 def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
@@ -163,6 +165,7 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
 
     since = ctx.now if episode.since is None else min(episode.since, ctx.now)  # the clock may have moved back
     episode = replace(episode, since=since)
+    # The pods of the last step have to start before anything shows whether they help.
     is_step_due = _has_lasted(ctx, since) and not starting_pods(ctx)
     return _add_step_if_justified(ctx, episode) if is_step_due else episode
 
@@ -226,7 +229,8 @@ def _have_new_pods_filled_up(ctx: DecisionContext, episode: ScrapeTimeouts) -> b
     A metrics page that is merely slow can produce the same sequence by luck. The sign therefore justifies only the
     second step, and no later one.
     """
-    return episode.steps == 1 and episode.answered_at is not None and _has_lasted(ctx, episode.answered_at)
+    last_answer_at = episode.answered_at  # None if no pod has answered since the last step
+    return episode.steps == 1 and last_answer_at is not None and _has_lasted(ctx, last_answer_at)
 
 
 def _has_other_sign_of_overload(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:

@@ -23,7 +23,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.guards.spec import is_above_assumed_maximum
 from agentscaler.core.constraints.schedules import unknown_zone
 from agentscaler.core.estimators.concurrency import bottleneck
-from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.estimators.demand import queue, queue_conditions, sleep, sleep_conditions
 from agentscaler.core.estimators.memory.fit import is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.explanation.leak import memory_leak
@@ -47,7 +47,12 @@ def conditions(
         objective_unreachable(ctx),
         _uneven_load(ctx),
     )
-    optional = (queue.grace_period(ctx), memory_leak(ctx), sleep.sleeping(ctx, replicas), _stalled(ctx))
+    optional = (
+        queue_conditions.grace_period(ctx),
+        memory_leak(ctx),
+        sleep_conditions.sleeping(ctx, replicas),
+        _stalled(ctx),
+    )
     return (*always_present, *(condition for condition in optional if condition is not None))
 
 

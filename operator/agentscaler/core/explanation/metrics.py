@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.estimators import scrapes
-from agentscaler.core.estimators.demand import queue, sleep
+from agentscaler.core.estimators.demand import queue_conditions, sleep_conditions
 from agentscaler.core.explanation.objectives import lacks_memory
 from agentscaler.core.model.context import DecisionContext, Knowledge
 
@@ -43,7 +43,11 @@ def metrics_available(ctx: DecisionContext) -> Condition:
     A queue worker, or a service that has no pods while it is unused, can be healthy without any metrics of pods. The
     modules for those two cases therefore answer first, and return None if they do not apply.
     """
-    return queue.metrics_available(ctx) or sleep.metrics_available(ctx) or _pod_metrics_available(ctx)
+    return (
+        queue_conditions.metrics_available(ctx)
+        or sleep_conditions.metrics_available(ctx)
+        or _pod_metrics_available(ctx)
+    )
 
 
 def _pod_metrics_available(ctx: DecisionContext) -> Condition:

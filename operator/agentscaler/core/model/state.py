@@ -262,7 +262,7 @@ class Curve:
 class Utilization:
     """How busy a resource is that the runs of a pod share, such as its CPU limit or its event loop.
 
-    One measurement averages several passes. See `estimators.concurrency.fullness`.
+    One measurement averages several passes. See `estimators.concurrency.utilization`.
     """
 
     weight: float = 0.0

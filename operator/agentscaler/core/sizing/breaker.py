@@ -18,7 +18,6 @@ own gets 80 %. Both return to 50 % after the provider has been healthy for 15 mi
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.provider import MIN_CALLS
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS
 from agentscaler.core.model.policy import BreakerPolicy, Mode
@@ -31,6 +30,8 @@ RECOVERY_SECONDS = 900.0
 
 It outlasts the gaps between waves of errors.
 """
+MIN_CALLS = 10
+"""The calls that a breaker must see before it can open. It is low, because an agent makes few calls per minute."""
 DEFAULT_THRESHOLD_PERCENT = 50
 """The percentage of failed calls that opens the breaker, unless the user sets `initial`. resilience4j has the same."""
 DEFAULT_OPEN_SECONDS = 30

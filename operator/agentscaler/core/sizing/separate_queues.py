@@ -14,7 +14,7 @@ from __future__ import annotations
 from math import ceil
 
 from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP
-from agentscaler.core.estimators.demand.routing import safe_concurrency
+from agentscaler.core.estimators.demand.safe_load import safe_concurrency
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.state import Capacity, Work
 from agentscaler.core.sizing.runs_per_pod import planned_runs, sustained_workers

@@ -6,7 +6,7 @@ from math import exp, inf, log
 
 import pytest
 
-from agentscaler.core.estimators.concurrency import curve, proof
+from agentscaler.core.estimators.concurrency import curve, proof, proof_evidence
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.state import Capacity, ControllerState
 from tests.support.core.worlds import POLICY, START, Loop, observe
@@ -49,7 +49,8 @@ def test_runs_that_are_slow_whenever_pods_are_full_show_no_ceiling_if_the_provid
 def prove(cohorts, **options):
     scores, recent, proven = (), (), 1.0
     for each in cohorts:
-        scores, recent = proof.update(scores, recent, each, 0.25, **options), proof.recent_runs_after(recent, each)
+        scores = proof_evidence.update(scores, recent, each, 0.25, **options)
+        recent = proof_evidence.recent_runs_after(recent, each)
         proven = proof.proven_concurrency(scores, proven)
     return proven
 

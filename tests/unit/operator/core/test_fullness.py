@@ -11,7 +11,7 @@ from agentscaler.core.estimators.concurrency.capacity import (
     lowest_ceiling,
     trusted_runs_with_source,
 )
-from agentscaler.core.estimators.concurrency.fullness import FIRST_HOLD_SECONDS
+from agentscaler.core.estimators.concurrency.refusals import FIRST_HOLD_SECONDS
 from agentscaler.core.model.cohort import Cohort, Level
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy

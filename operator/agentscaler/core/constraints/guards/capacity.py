@@ -38,7 +38,7 @@ def unknown_capacity(ctx: DecisionContext) -> Iterator[Limit]:
     """Scale in by small steps if only the agent's own metrics show its capacity, and undo a step that does harm.
 
     Such pods have no gate, and the user has not stated how many runs one of them can serve. A large scale-in could
-    overload them. `estimators.own_metrics.steps` chooses each step, and watches its effect.
+    overload them. `estimators.own_metrics` chooses each step, and watches its effect.
     """
     fewest_replicas = steps.fewest_replicas(ctx)
     if fewest_replicas:

@@ -12,12 +12,9 @@ whether a limit on the total concurrency does. This module turns the *phase* of 
 Terms:
 
 - The *load* is the running and queued runs of all pods together. `work` has it for the newest scrape.
-- *Usual* means before the backlog. The *usual load* is the load that the current arrivals would cause at the usual run
-  time.
-- The *goodput* is the number of successful runs per second.
-- The *measured pods*, `backlog.pods`, are the pods at the last measurement of the goodput.
-- The *trusted runs* are the runs that one pod is planned for. A pod's *own ceiling* is a number of runs above which the
-  pod itself is known to get slower.
+- *Usual* means before the backlog. The *usual load* is what the current arrivals would cause at the usual run time.
+- The *goodput* is the number of successful runs per second. The *measured pods* are those at its last measurement.
+- The *trusted runs* are the runs that one pod is planned for.
 
 Invariant: while a backlog lasts, pods grow in steps, and each step has to raise the throughput before the next one. The
 exception is a provider that is merely slow: until runs time out, the service may have the pods that admit its runs.
@@ -30,9 +27,10 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.core.estimators.concurrency.backlog import HEADROOM, Phase, phase_of
+from agentscaler.core.estimators.concurrency.backlog import Phase, phase_of
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.estimators.concurrency.throughput import arrival_rate, own_ceiling, runs_time_out
+from agentscaler.core.estimators.concurrency.total_limit import HEADROOM
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE
 from agentscaler.core.model.state import Backlog, Work
@@ -69,13 +67,14 @@ def replica_cap(ctx: DecisionContext) -> int | None:
     if phase is Phase.LIMITING:
         # A limit that started because no pod could be added says nothing against more pods.
         return _cap_while_limiting(ctx, work, backlog, workers_without_limit) if backlog.is_shared else None
-    # A limit that failed has reset `usual_seconds` to 0, so this branch is for the other limits.
-    if phase is Phase.RESTORING and backlog.usual_seconds:
+    has_limit_failed = not backlog.usual_seconds  # `total_limit` forgets that time if a limit has not helped.
+    if phase is Phase.RESTORING and not has_limit_failed:
         # The pods still report the few workers that the limit gave them. The load would seem to need more pods,
         # although the earlier workers are about to return. The count therefore stays as it is for this decision.
         return ctx.current.replicas
 
-    # The runs that one pod can take without a queue, less some headroom.
+    # A pod takes runs without a queue up to its workers, or up to a ceiling above which it is known to get slower. A
+    # part of that is left as headroom.
     admitted_per_pod = min(workers_without_limit, own_ceiling(ctx) or workers_without_limit) / HEADROOM
     if phase is Phase.MEASURING:
         return _cap_while_measuring(ctx, work, backlog, admitted_per_pod)
@@ -84,15 +83,20 @@ def replica_cap(ctx: DecisionContext) -> int | None:
 
 def _cap_while_measuring(ctx: DecisionContext, work: Work, backlog: Backlog, admitted_per_pod: float) -> int:
     """Return the larger of two counts: twice the usual pods, and the pods that admit the whole load without a queue."""
+    # The arrivals may have risen too, and then need more than the earlier pods even at the usual run time.
     usual_need = max(_usual_load(ctx, work, backlog) / trusted_runs(ctx), backlog.usual_pods)
     pods = max(POD_STEP * usual_need, work.forecast_load / admitted_per_pod, work.load / admitted_per_pod)
+    # Nothing speaks against the current pods yet, so the cap removes none.
     return max(ceil(pods), ctx.current.replicas)
 
 
 def _cap_while_testing_pods(ctx: DecisionContext, work: Work, backlog: Backlog, admitted_per_pod: float) -> int:
     """Return a cap of one step above the measured pods, or of only the measured pods if that step did not help."""
-    one_step = ceil(POD_STEP * backlog.pods)
-    cap = ceil(backlog.pods) if phase_of(backlog) is Phase.SHARED else max(one_step, ctx.current.replicas)
+    measured_pods = backlog.pods
+    one_step = ceil(POD_STEP * measured_pods)
+    # The cap removes pods only once they have been shown not to help.
+    has_step_failed = phase_of(backlog) is Phase.SHARED
+    cap = ceil(measured_pods) if has_step_failed else max(one_step, ctx.current.replicas)
     if runs_time_out(ctx, backlog):
         return cap
 
@@ -134,9 +138,13 @@ def pile_up_replicas(ctx: DecisionContext) -> int:
     """
     backlog = ctx.state.backlog
     work = ctx.work
-    if backlog is None or work is None or not work.certain:
+    if backlog is None or work is None:
         return 0
-    cause_is_known = backlog.is_shared or backlog.workers or own_ceiling(ctx)
+    is_whole_load_known = work.certain
+    if not is_whole_load_known:
+        return 0
+    is_limiting_or_restoring = bool(backlog.workers)
+    cause_is_known = backlog.is_shared or is_limiting_or_restoring or own_ceiling(ctx)
     if cause_is_known or not _runs_pile_up(ctx, work, backlog):
         return 0
 
@@ -144,7 +152,8 @@ def pile_up_replicas(ctx: DecisionContext) -> int:
     # pod makes progress on one run. If fewer runs than pods make progress, a lack of capacity cannot explain that. The
     # step then doubles only as many pods as there are such runs, or the usual pods if those are more.
     progressing_runs = backlog.goodput * backlog.usual_seconds
-    working_pods = min(backlog.pods, progressing_runs)
+    measured_pods = backlog.pods
+    working_pods = min(measured_pods, progressing_runs)
     one_step = POD_STEP * max(working_pods, backlog.usual_pods)
     return ceil(min(one_step, PILE_UP_PODS * work.running / trusted_runs(ctx)))
 
@@ -153,26 +162,30 @@ def _runs_pile_up(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
     """Return whether far more runs are in flight than the arrivals explain, and the load is not falling."""
     usual_load = _usual_load(ctx, work, backlog)
     is_far_above_usual = 0 < PILE_UP_SLOWDOWN * usual_load < work.running
-    is_falling = work.load < ctx.state.work[0].load
+    last_minute = ctx.state.work  # the load at each scrape, oldest first
+    is_falling = work.load < last_minute[0].load
     if not is_far_above_usual or is_falling:
         return False
     # The arrivals are a mean over a minute, so they understate a load that began within it.
-    began_recently = min(scrape.running for scrape in ctx.state.work) <= usual_load
+    began_recently = min(scrape.running for scrape in last_minute) <= usual_load
     return not began_recently
 
 
 def worker_share(ctx: DecisionContext) -> int | None:
     """Return a pod's share of the limit, or the earlier workers if the limit has just ended; otherwise None."""
     backlog = ctx.state.backlog
-    if backlog is None or backlog.workers <= 0:
+    if backlog is None:
+        return None
+    workers_before_limit = backlog.workers
+    if workers_before_limit <= 0:  # There is no limit, and none has just ended.
         return None
     if phase_of(backlog) is Phase.RESTORING:
-        return backlog.workers
+        return workers_before_limit
     work = ctx.work
-    if work is None:
+    if work is None:  # Without metrics, the number of pods that share the limit is unknown, so nothing changes.
         return ctx.current.workers
     # `work.pods` includes terminating pods. They count, because they still start the runs in their queues.
-    return min(ceil(backlog.limit / max(work.pods, 1.0)), backlog.workers)
+    return min(ceil(backlog.limit / max(work.pods, 1.0)), workers_before_limit)
 
 
 def _usual_load(ctx: DecisionContext, work: Work, backlog: Backlog) -> float:

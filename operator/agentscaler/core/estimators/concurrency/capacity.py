@@ -8,17 +8,11 @@ other evidence shows a *ceiling*, above which a pod only gets slower:
 
 This module only reads the evidence in `Capacity`. `learning` updates it.
 
-Terms:
+`Source` lists the kinds of evidence. Three of them recur below:
 
 - The *proven concurrency* is the most runs per pod at which run times were seen not to rise (see `proof`).
-- The *curve* is the run time as a function of the runs in a pod. `Capacity.ceiling` is the ceiling that it shows. A
-  second curve, `long_curve`, leaves out very short runs such as cache hits.
-- The *knee* is the number of runs above which a pod opens no more calls to its model provider. `knee.ceiling` is that
-  number, if one was found. `knee.runs` is the runs that the open calls justify, with or without a ceiling.
-- A *suspected* ceiling is likely, but not certain yet.
-- `full_at` is the runs per pod at which the CPU limit would be used up, or all readiness probes would be slow.
-- The *cohort counters* are the metrics in which pods report run times by concurrency. They group the concurrencies into
-  ranges, the *levels*. The highest level is 128.
+- The *curve* is the run time as a function of the runs in a pod. It shows a ceiling where it rises (see `curve`).
+- The *open calls* of a pod to its model provider show a ceiling where they stop rising with the runs (see `knee`).
 
 Invariant: the service is planned only for the trusted runs. Pods may admit more, so the evidence keeps coming.
 
@@ -35,7 +29,7 @@ from math import ceil, inf
 from typing import NamedTuple
 
 from agentscaler.core.estimators.concurrency import curve, proof
-from agentscaler.core.estimators.concurrency.fullness import TARGET_UTILIZATION
+from agentscaler.core.estimators.concurrency.utilization import TARGET_UTILIZATION
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.policy import Mode, WorkerPolicy
@@ -69,11 +63,11 @@ class Source(StrEnum):
     CURVE = "curve"
     """Run times rise above it. See `curve`."""
     REFUSALS = "refusals"
-    """The agent refuses further runs. See `fullness`."""
+    """The agent refuses further runs. See `refusals`."""
     CPU = "cpu"
-    """Further runs would bring the CPU use too close to its limit. See `fullness`."""
+    """Further runs would bring the CPU use too close to its limit. See `utilization`."""
     PROBES = "probes"
-    """Further runs would delay too many readiness probes. See `fullness`."""
+    """Further runs would delay too many readiness probes. See `utilization`."""
 
 
 class SourcedRuns(NamedTuple):
@@ -106,8 +100,10 @@ def trusted_runs_with_source(capacity: Capacity, policy: WorkerPolicy, applied_w
     highest lower bound is 12 and the lowest ceiling is 10, so the result is 10 with the source `REFUSALS`.
     """
     proven = ceil(capacity.proven_concurrency)
-    if proven >= LEVELS[-1]:
-        proven = max(policy.max, LEVELS[-1])  # The counters cannot tell higher levels apart.
+    # Pods report all concurrencies from 128 on as one, so no more can be proven. That proof allows the maximum workers.
+    highest_provable = LEVELS[-1]
+    if proven >= highest_provable:
+        proven = max(policy.max, highest_provable)
 
     # Of equal numbers, the first one in its list names the source.
     highest_lower_bound = max(_lower_bounds(capacity, policy, applied_workers, proven), key=lambda bound: bound.runs)
@@ -119,14 +115,19 @@ def _lower_bounds(
     capacity: Capacity, policy: WorkerPolicy, applied_workers: int, proven: int
 ) -> tuple[SourcedRuns, ...]:
     """Return the runs that a pod can serve at least, according to each source. A source without evidence gives 0."""
-    told = policy.initial or (0 if policy.mode is Mode.AUTO else applied_workers)
+    # If the operator does not tune the workers, the user has chosen them, which states a capacity too.
+    fixed_workers = 0 if policy.mode is Mode.AUTO else applied_workers
+    told = policy.initial or fixed_workers
+    # The default is only for agents of which nothing is known. It must not override a lower number from the user.
     assumed = capacity.assumed_concurrency or (0 if told else _default_runs(capacity, proven))
 
     # Open calls can overstate the capacity, because a run may wait although its call is open. If runs were clearly
-    # slower above some level, the calls therefore count only up to that level. They still count up to the default,
+    # slower above some concurrency, the calls therefore count only up to that. They still count up to the default,
     # because the slower runs may only have been in a slow tool.
     allowed_by_run_times = max(proof.first_level_with_slowdown(capacity.proof, proven), DEFAULT_WORKERS)
-    shown_by_calls = min(capacity.knee.runs, allowed_by_run_times)
+    open_calls = capacity.knee
+    shown_by_calls = min(open_calls.runs, allowed_by_run_times)
+    curve_ceiling = capacity.ceiling
 
     return (
         SourcedRuns(int(shown_by_calls), Source.CALLS),
@@ -134,8 +135,8 @@ def _lower_bounds(
         SourcedRuns(told, Source.TOLD),
         SourcedRuns(ceil(assumed), Source.ASSUMED),
         # A ceiling is a lower bound too, because a pod serves all runs up to it at full speed.
-        SourcedRuns(capacity.ceiling or 0, Source.CURVE),
-        SourcedRuns(capacity.knee.ceiling or 0, Source.CALLS),
+        SourcedRuns(curve_ceiling or 0, Source.CURVE),
+        SourcedRuns(open_calls.ceiling or 0, Source.CALLS),
     )
 
 
@@ -150,22 +151,25 @@ def _default_runs(capacity: Capacity, proven: int) -> float:
 
 
 def _upper_bounds(capacity: Capacity, proven: int) -> list[SourcedRuns]:
-    """Return the ceilings, including those that are only suspected."""
+    """Return the ceilings, including those that are only *suspected*: likely, but not certain yet."""
     bounds = [SourcedRuns(found.runs, found.source) for found in ceilings(capacity)]
-    if not capacity.ceiling:
+    has_certain_curve_ceiling = bool(capacity.ceiling)
+    if not has_certain_curve_ceiling:
         bounds += [SourcedRuns(runs, Source.CURVE) for runs in suspected_ceilings(capacity)]
-    if capacity.knee.is_suspected:
-        bounds.append(SourcedRuns(max(capacity.knee.runs, proven), Source.CALLS))
+    open_calls = capacity.knee
+    if open_calls.is_suspected:  # The proven concurrency overrides this suspicion, as it does in `ceilings`.
+        bounds.append(SourcedRuns(max(open_calls.runs, proven), Source.CALLS))
     return bounds
 
 
 def _within_policy(by_evidence: SourcedRuns, policy: WorkerPolicy) -> SourcedRuns:
     """Clamp the runs to the bounds for workers. If a bound that the user has set applies, it becomes the source."""
-    # `usual_max` is the maximum that the user has set. Without one, it is the default maximum, less any reserve for
-    # bursts.
+    # If the user has set a maximum, `usual_max` and `max` are both that number. Otherwise `max` includes a reserve for
+    # bursts, which pods may admit but are not planned for, and `usual_max` is lower.
     capped_runs = min(by_evidence.runs, policy.usual_max) if policy.mode is Mode.AUTO else by_evidence.runs
     runs = max(capped_runs, policy.min, 1)
 
+    # If only the default maximum has lowered the runs, it would be wrong to name the user as the source.
     has_default_maximum = policy.usual_max < policy.max
     is_capped_by_default = by_evidence.runs >= runs and has_default_maximum
     if runs == by_evidence.runs or is_capped_by_default:
@@ -184,31 +188,35 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     """
     proven = capacity.proven_concurrency
 
-    accepted = capacity.accepted
+    # The range checks below skip impossible numbers, because the stored state may have been edited.
+    accepted = capacity.accepted  # the most runs that the agent accepts
     if accepted is not None and 1 <= accepted.value < inf:
         yield Ceiling(int(accepted.value), int(accepted.value), Source.REFUSALS)
 
-    if capacity.knee.ceiling:
+    open_calls = capacity.knee
+    if open_calls.ceiling:
         # This ceiling does not limit the workers, because the runs without calls may only be in a slow tool.
-        yield Ceiling(max(capacity.knee.runs, ceil(proven), 1), None, Source.CALLS)
+        yield Ceiling(max(open_calls.runs, ceil(proven), 1), None, Source.CALLS)
 
-    cpu_full_at = capacity.cpu.full_at
+    cpu_full_at = capacity.cpu.full_at  # the runs that would use up the CPU limit
     if cpu_full_at is not None and 0 < cpu_full_at < inf:
         # A pod is planned for `TARGET_UTILIZATION` times the argument. Dividing by that share therefore keeps the
         # result at half of the proven concurrency or more.
         yield _ceiling_for_utilization(max(cpu_full_at, proven / 2 / TARGET_UTILIZATION), Source.CPU)
 
-    probes_full_at = capacity.probes.full_at
+    probes_full_at = capacity.probes.full_at  # the runs at which all readiness probes would be slow
     if probes_full_at is not None and 0 < probes_full_at < inf:
-        agrees_with_proof = proven <= 1 or probes_full_at >= proven
+        agrees_with_proof = proven <= 1 or probes_full_at >= proven  # One run counts as proven without evidence.
         if agrees_with_proof:
             yield _ceiling_for_utilization(probes_full_at, Source.PROBES)
 
-    if capacity.ceiling:
-        # A pod admits some runs above the ceiling, whose times show whether the ceiling still exists. Pods without the
-        # cohort counters would not report those times, so they admit no more than the ceiling.
-        admitted = capacity.ceiling if capacity.has_cohort_counters is False else _one_step_above(capacity.ceiling)
-        yield Ceiling(capacity.ceiling, admitted, Source.CURVE)
+    curve_ceiling = capacity.ceiling
+    if curve_ceiling:
+        # A pod admits some runs above the ceiling, whose times show whether the ceiling still exists. For pods that do
+        # not report their run times, those runs would be slow in vain.
+        reports_no_run_times = capacity.has_cohort_counters is False
+        admitted = curve_ceiling if reports_no_run_times else _one_step_above(curve_ceiling)
+        yield Ceiling(curve_ceiling, admitted, Source.CURVE)
 
 
 def _ceiling_for_utilization(full_at: float, source: Source) -> Ceiling:
@@ -223,7 +231,7 @@ def _one_step_above(runs: float) -> int:
 
 
 def suspected_ceilings(capacity: Capacity) -> list[int]:
-    """Return the ceilings that the curves favor, whether or not they are certain."""
+    """Return the likely ceilings, certain or not, of the curve of all runs and the one without very short runs."""
     suspicions = (curve.suspected(capacity.curve), curve.suspected(capacity.long_curve))
     return [runs for runs in suspicions if runs]
 
@@ -242,7 +250,8 @@ def ceiling(ctx: DecisionContext) -> int | None:
         return None
     # The CPU use, for example, can predict a ceiling at 50 runs while a pod is trusted with only 8. Such a ceiling
     # limits nothing yet. A ceiling from the curve always applies, because pods have really exceeded it.
-    is_out_of_reach = not ctx.state.capacity.ceiling and lowest.runs > trusted_runs(ctx)
+    has_curve_ceiling = bool(ctx.state.capacity.ceiling)
+    is_out_of_reach = not has_curve_ceiling and lowest.runs > trusted_runs(ctx)
     return None if is_out_of_reach else max(lowest.runs, ctx.policy.workers.min)
 
 
@@ -255,8 +264,9 @@ def max_workers_while_scaling(ctx: DecisionContext) -> int:
     """Return the maximum workers while pods can still be added: the usual maximum, or more during a burst."""
     policy = ctx.policy.workers
     capacity = ctx.state.capacity
-    # A backlog means that runs have become slow and pile up. Its queue is no burst of arrivals.
-    is_burst = ctx.state.backlog is None and any(scrape.queued for scrape in ctx.state.work)
+    # A queue in the last minute shows a burst of arrivals, unless it comes from runs that have become slow.
+    slow_runs_pile_up = ctx.state.backlog is not None
+    is_burst = not slow_runs_pile_up and any(scrape.queued for scrape in ctx.state.work)
     served_runs = max(capacity.proven_concurrency, capacity.knee.runs, capacity.assumed_concurrency or 0.0)
     workers_for_burst = BURST_FACTOR * served_runs if is_burst else 0.0
     return int(min(max(policy.usual_max, workers_for_burst), policy.max))
@@ -271,12 +281,14 @@ def has_no_slack(ctx: DecisionContext) -> bool:
     if lowest is not None and ceiling(ctx):
         return lowest.source in {Source.CALLS, Source.CURVE, Source.REFUSALS}
     policy = ctx.policy.workers
-    return policy.mode is Mode.AUTO and policy.initial == policy.max
+    has_stated_pool_size = policy.initial == policy.max  # The user says that a pod serves this many runs, and no more.
+    return policy.mode is Mode.AUTO and has_stated_pool_size
 
 
 def is_paused(capacity: Capacity, now: float) -> bool:
     """Return whether the *exploration*, in which pods try more than the trusted runs, is paused."""
     if capacity.pause is None:
         return False
-    # `pause.at` is the start of the pause, and `pause.value` is its length in seconds.
-    return 0 <= now - capacity.pause.at < capacity.pause.value
+    began_at = capacity.pause.at
+    length_seconds = capacity.pause.value
+    return 0 <= now - began_at < length_seconds  # A clock that has moved back to before the start ends the pause.

@@ -1,32 +1,27 @@
 """Do run times show a concurrency ceiling, and where is it?
 
 A pod's *ceiling* is the number of concurrent runs above which runs wait for each other, for example for one of 4
-threads. The operator plans a pod for no more runs than that. `learning` passes new run times to `update`, and reads the
-result with `ceiling`.
+threads. The operator plans a pod for no more runs than that. `run_times` passes new run times to `update`, and reads
+the result with `ceiling`.
 
 The *curve* is the duration of a run as a function of the concurrency in its pod. It is flat up to the ceiling, and then
 grows in proportion:
 
     duration = duration below the ceiling * max(1, concurrency / ceiling)
 
-This module tries each possible ceiling in that formula, and keeps a score of how well it has predicted the run times. A
-ceiling is found once the score of "no ceiling" has fallen far enough behind.
+This module keeps a score of how well each possible ceiling has predicted the run times with that formula. A ceiling is
+found once the score of "no ceiling" has fallen far enough behind. `curve_fit` computes the errors of the predictions.
 
 Terms:
 
 - A *cohort* is the runs of all pods that started at about the same time.
-- A *level* is a range of concurrencies, named after its upper bound. `LEVELS` is 1, 2, 3, 4, 5, 6, 8, 10 and so on, so
-  level 8 covers 7 and 8. A run belongs to the level that its pod was at when the run started.
-- The *horizon* is the time after its start at which a pod reports a run, 60 s by default.
-- The *speed* of a run is the horizon divided by its duration, so a run of 10 s has the speed 6. A run that fails or
-  outlasts the horizon has the speed 1. Pods report the logarithm of the speed, the *log speed*.
-- The *baseline* of a cohort is the log speed of its runs below the ceiling.
-- A *candidate* is a level that is tried as the ceiling. The highest level stands for "no ceiling".
+- A *candidate* is one of the concurrencies in `LEVELS` (1, 2, 3, 4, 5, 6, 8, 10 and so on), tried as the ceiling. The
+  highest one stands for "no ceiling".
 - The *score* of a candidate is its log likelihood relative to the best candidate: 0 for the best one, and negative for
   the others. Every cohort lowers the scores of the candidates that predict it badly.
 
-Invariant: runs are compared only within one cohort, which has its own baseline. A slow provider or a change in the mix
-of work moves only that baseline, and therefore does not look like a ceiling.
+Invariant: runs are compared only within one cohort. A slow provider or a change in the mix of work affects all runs of
+a cohort alike, and therefore does not look like a ceiling.
 
 Example: in each cohort, ten runs at concurrency 2 and ten at concurrency 4 take 10 s, and ten at concurrency 6 take
 15 s. The candidate 4 predicts exactly that. The score of "no ceiling" falls by between 2 and 3 with each cohort, and is
@@ -36,11 +31,9 @@ below -9 (`CERTAIN`) after the fourth. The ceiling is then 4.
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import pairwise
-from math import inf, log
-from typing import NamedTuple
 
-from agentscaler.core.model.cohort import LEVELS, Cohort, Level
+from agentscaler.core.estimators.concurrency.curve_fit import fit_all_candidates
+from agentscaler.core.model.cohort import LEVELS, Cohort
 from agentscaler.core.model.state import Curve, Point
 
 TIED = 0.5
@@ -63,19 +56,10 @@ MIN_VARIANCE = 0.05
 """The lowest variance that is assumed for the logarithm of a duration, a spread of about 25 %. The curve of a real
 agent has no sharp bend, so very even runs must not turn a small deviation from the model into strong evidence."""
 
-_NO_CEILING = -1
-"""The index of the candidate that stands for no ceiling."""
-_LOG_TYPICAL_CONCURRENCY = {level: log((below + 1 + level) / 2) for below, level in pairwise((0, *LEVELS))}
-"""The logarithm of the middle of each level. For example, level 8 holds the concurrencies 7 and 8, so it has 7.5."""
 
-
-class _Fit(NamedTuple):
-    """How well one candidate explains a cohort."""
-
-    error: float
-    """The sum of the squared differences between the measured and the predicted log speeds."""
-    baseline: float
-    """The mean log speed of a run below the ceiling."""
+def score_of_no_ceiling(curve: Curve) -> float:
+    """Return the score of the candidate that stands for "no ceiling", which is the last one."""
+    return curve.scores[-1]
 
 
 def from_results(proven_concurrency: float, known_ceiling: int | None) -> Curve:
@@ -100,7 +84,7 @@ def reopened(curve: Curve) -> Curve:
     """
     if not is_usable(curve):
         return curve
-    lowest_score = curve.scores[_NO_CEILING] - ONE_COHORT
+    lowest_score = score_of_no_ceiling(curve) - ONE_COHORT
     return replace(curve, scores=tuple(max(score, lowest_score) for score in curve.scores))
 
 
@@ -119,20 +103,21 @@ def update(curve: Curve, cohort: Cohort) -> Curve:
     candidate. The scores are then shifted, so that the highest one is 0 again.
     """
     runs = sum(level.runs for level in cohort.levels)
-    # A comparison needs two runs. `squares` is the sum of the squared log speeds. It is 0 if every run failed or
-    # outlasted the horizon, and no duration is known then.
-    if runs < 2 or not cohort.squares:
+    # Pods add nothing to `squares` for a run that failed, or that had not ended when they reported it.
+    is_any_duration_known = bool(cohort.squares)
+    if runs < 2 or not is_any_duration_known:  # A comparison needs two runs.
         return curve
 
-    fits = _fit_all_candidates(cohort)
+    fits = fit_all_candidates(cohort)
     smallest_error = min(fit.error for fit in fits)
 
     # Runs differ in length by chance. The error of the best candidate measures that noise, and is added to a decaying
-    # sum. The sum divided by its degrees of freedom is the variance. Fitting the baseline uses up one degree.
+    # sum. The sum divided by its degrees of freedom is the variance. Each fit uses up one degree, for the duration
+    # below the ceiling.
     old_weight = 0.5 ** (runs / HALF_LIFE_RUNS)
     squares = old_weight * curve.squares + max(smallest_error, 0.0)
     freedom = old_weight * curve.freedom + runs - 1
-    noise_variance = variance(Curve((), squares, freedom))
+    noise_variance = variance(Curve(squares=squares, freedom=freedom))
 
     lowered_scores = []
     for score, fit in zip(curve.scores, fits, strict=True):
@@ -142,7 +127,7 @@ def update(curve: Curve, cohort: Cohort) -> Curve:
         bounded_loss = ONE_COHORT * loss / (ONE_COHORT + loss)
         lowered_scores.append(score - bounded_loss)
 
-    # Of equally good candidates, the highest one counts as the best.
+    # Candidates that no run has exceeded can tie. The highest of them, which limits a pod least, counts as the best.
     best = max(range(len(lowered_scores)), key=lambda index: (lowered_scores[index], index))
     scores = tuple(max(score - lowered_scores[best], -FLOOR) for score in lowered_scores)
     return Curve(scores, squares, freedom, _updated_points(curve.points, cohort, fits[best].baseline))
@@ -153,14 +138,9 @@ def variance(curve: Curve) -> float:
     return max(curve.squares / curve.freedom, MIN_VARIANCE)
 
 
-def candidate_errors(levels: tuple[Level, ...]) -> list[float]:
-    """Return how badly each candidate explains some runs. Only the differences between candidates have a meaning."""
-    return [fit.error for fit in _fit_all_candidates(Cohort(0.0, 0.0, levels))]
-
-
 def suspected(curve: Curve) -> int | None:
     """Return the most likely ceiling, or None while "no ceiling" is plausible. Of tied candidates, the highest wins."""
-    if not is_usable(curve) or curve.scores[_NO_CEILING] > -PLAUSIBLE:
+    if not is_usable(curve) or score_of_no_ceiling(curve) > -PLAUSIBLE:
         return None
     return max(level for level, score in zip(LEVELS, curve.scores, strict=True) if score > -TIED)
 
@@ -178,7 +158,7 @@ def ceiling(curve: Curve, previous: int | None) -> int | None:
     """
     most_likely = suspected(curve)
     if previous is None:
-        return most_likely if curve.scores[_NO_CEILING] <= -CERTAIN else None
+        return most_likely if score_of_no_ceiling(curve) <= -CERTAIN else None
     if most_likely and curve.scores[_nearest_candidate(previous)] > -PLAUSIBLE:
         return previous
     return most_likely
@@ -189,71 +169,11 @@ def _nearest_candidate(concurrency: int) -> int:
     return min(range(len(LEVELS) - 1), key=lambda index: abs(LEVELS[index] - concurrency))
 
 
-def _fit_all_candidates(cohort: Cohort) -> list[_Fit]:
-    """Return how well each of `LEVELS` explains a cohort if it is the ceiling.
-
-    A ceiling that no run has exceeded slows no run. All such candidates therefore share the fit of "no ceiling".
-    """
-    highest_concurrency = max((level.concurrency for level in cohort.levels), default=0)
-    flat_fit = _fit(cohort, LEVELS[_NO_CEILING])
-    return [_fit(cohort, candidate) if candidate < highest_concurrency else flat_fit for candidate in LEVELS]
-
-
-def _fit(cohort: Cohort, candidate: int) -> _Fit:
-    """Assume that `candidate` is the ceiling. Return the baseline that then fits the cohort best, and its error.
-
-    The candidate fixes how much slower the runs of each level are, so the baseline is the only unknown:
-
-        log slowdown        = max(log(concurrency / candidate), 0)
-        predicted log speed = max(baseline - log slowdown, 0)
-
-    Without the second `max`, least squares would be simple: add each run's log slowdown back to its log speed, and take
-    the mean. But a pod reports the log speed 0 for every run that outlasts the horizon, however slow it is. The
-    prediction has to stop at 0 too. Otherwise a pod that is so overloaded that every run outlasts the horizon would
-    seem to have a flat curve.
-
-    Runs that are predicted at 0 must stay out of the mean, and which runs those are depends on the baseline. The loop
-    therefore tries each case: only the lowest level ends within the horizon, then the lowest two, and so on. The case
-    with the smallest error wins.
-
-    Example: the horizon is 60 s, and the candidate is 2. Ten runs at concurrency 2 take 30 s, which is the log speed
-    0.69. Ten runs at concurrency 6 outlast the horizon, and their log slowdown is log(6 / 2) = 1.10.
-
-    - If only level 2 ends within the horizon, the baseline is 0.69. Level 6 is predicted at max(0.69 - 1.10, 0) = 0, as
-      measured. The error is 0, so this case wins.
-    - If both levels end within the horizon, the baseline has to be at least 1.10. That predicts too high a speed for
-      level 2, and the error is 10 * (1.10 - 0.69) ** 2 = 1.6.
-    """
-    log_slowdowns = [
-        max(_LOG_TYPICAL_CONCURRENCY.get(level.concurrency, 0.0) - log(candidate), 0.0) for level in cohort.levels
-    ]
-    best = _Fit(cohort.squares, 0.0)  # With the baseline 0, every run is predicted to outlast the horizon.
-
-    # A run within the horizon adds (log speed + slowdown - baseline) ** 2 to the error, and any other run adds its
-    # squared log speed. Multiplied out, the error is a parabola in the baseline, which three sums describe. It equals
-    # `constant_term - 2 * baseline * corrected_speeds + baseline ** 2 * runs`.
-    runs = 0.0
-    corrected_speeds = 0.0  # the sum of the log speeds that the runs would have had without the slowdown
-    constant_term = cohort.squares
-    for level, (slowdown, next_slowdown) in zip(cohort.levels, pairwise([*log_slowdowns, inf]), strict=True):
-        # Count the runs of this level as ending within the horizon. `level.log_speed` is the sum over those runs.
-        runs += level.runs
-        corrected_speeds = corrected_speeds + level.log_speed + level.runs * slowdown
-        constant_term += slowdown * (level.runs * slowdown + 2.0 * level.log_speed)
-
-        # The parabola is lowest at the mean of the corrected speeds. The case assumes that this level ends within the
-        # horizon and the next one does not, so the baseline has to lie between the slowdowns of the two.
-        baseline = min(max(corrected_speeds / runs, slowdown), next_slowdown)
-        error = constant_term - baseline * (2.0 * corrected_speeds - baseline * runs)
-        if error < best.error:
-            best = _Fit(error, baseline)
-    return best
-
-
 def _updated_points(points: tuple[Point, ...], cohort: Cohort, baseline: float) -> tuple[Point, ...]:
     """Add a cohort to the curve that `agentscaler explain` shows. That curve does not affect scaling.
 
-    It has one point for each level: a moving average of how much slower the level's runs were than their baseline.
+    It has one point for each concurrency in `LEVELS`: a moving average of how much slower its runs were than those
+    below the ceiling. `baseline` is the log speed of those in this cohort (see `curve_fit`).
     """
     by_concurrency = {point.concurrency: point for point in points}
     for level in cohort.levels:

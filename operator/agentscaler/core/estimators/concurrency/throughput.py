@@ -1,7 +1,7 @@
 """How many runs arrive, end and succeed per second, and is a difference between two such rates real?
 
-When runs are slow and pile up, the service has a *backlog*. The modules `backlog` and `bottleneck` then test whether
-more pods help, or whether all pods wait for the same dependency. They base that test on these measurements.
+When runs are slow and pile up, the service has a *backlog*. The module `backlog` then tests whether more pods help, or
+whether all pods wait for the same dependency. That test is based on these measurements.
 
 Terms:
 
@@ -24,8 +24,9 @@ from __future__ import annotations
 from math import sqrt
 from statistics import fmean
 
+from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.concurrency.capacity import ceiling, worker_cap
-from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
 from agentscaler.core.model.state import Backlog, Work
 
@@ -34,11 +35,17 @@ FAILING_SHARE = 0.05
 run failed, so a lower share would mistake more ordinary errors for timeouts."""
 THROUGHPUT_CHANGE = 1.25
 """The goodput has changed if it differs by this factor. Smaller changes also come from a varying mix of work."""
+TESTABLE_GROWTH = 1.5
+"""Pods or concurrent runs have to grow by this factor before their effect is judged. The effect of less could hardly
+exceed `THROUGHPUT_CHANGE`."""
+SLOW_EFFECT_SECONDS = 300.0
+"""The time that added pods get to show their effect while runs time out. The goodput then recovers only slowly."""
 
 
 def arrival_rate(ctx: DecisionContext, work: Work) -> float:
     """Return the runs that arrive per second: those that end, plus the growth of the load over the recent scrapes."""
     oldest = ctx.state.work[0]
+    # A falling load is not subtracted. The divisor would be 0 if the newest scrape is the only one.
     load_growth = max(work.load - oldest.load, 0.0) / max(work.at - oldest.at, 1.0)
     return ctx.amount(SignalName.REQUEST_RATE_60) + load_growth
 
@@ -60,6 +67,7 @@ def mean_running(ctx: DecisionContext) -> float:
 def usual_run_seconds(ctx: DecisionContext) -> float:
     """Return the mean run time, without the slow runs of a bottleneck that has just ended."""
     mean_seconds = ctx.amount(SignalName.SERVICE_TIME)
+    # The measured mean covers ten minutes. The mean from before a bottleneck is therefore stored for a while after it.
     before_bottleneck = ctx.state.ended.usual_seconds
     return mean_seconds if before_bottleneck is None else min(mean_seconds, before_bottleneck.value)
 
@@ -96,7 +104,13 @@ def own_ceiling(ctx: DecisionContext) -> int | None:
 
     A *ceiling* is the number of runs above which a pod only gets slower. One kind of evidence for it is that a pod
     opens no more provider calls as it gets more runs. That kind does not count here, because runs that wait for a
-    shared database have no open call either. It is also the only kind that does not limit the workers, so `worker_cap`
-    is set exactly if there is a ceiling of another kind.
+    shared database have no open call either.
     """
-    return worker_cap(ctx) and ceiling(ctx)
+    # All other kinds of evidence also cap the workers, so that cap shows whether there is any of them.
+    has_other_evidence_than_calls = worker_cap(ctx) is not None
+    return ceiling(ctx) if has_other_evidence_than_calls else None
+
+
+def are_metrics_complete(ctx: DecisionContext) -> bool:
+    """Return whether the whole load is known, and a provider outage would not go unnoticed."""
+    return ctx.knowledge is Knowledge.KNOWN and not provider.is_unobservable(ctx)

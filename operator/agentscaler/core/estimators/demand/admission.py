@@ -52,7 +52,7 @@ def burst_workers(ctx: DecisionContext) -> int | None:
     if work is None or trusted > MAX_TRUSTED or not _can_hold_back(ctx):
         return None
     # The operator deliberately lets pods have up to 1.5 times their trusted runs, to learn whether they can serve more.
-    # Such a load is no burst.
+    # Such a load is no burst. `sustained_load` is a mean or a prediction, so the load of the newest scrape counts too.
     if max(work.sustained_load, work.load) <= EXPLORATION_STEP * trusted * ctx.serving_pods:
         return None
 
@@ -85,8 +85,10 @@ def _queued_runs_can_move(ctx: DecisionContext) -> bool:
 
 def _controls_pods_and_workers(ctx: DecisionContext) -> bool:
     """Return whether the operator can add pods, and can change the workers without a restart."""
-    sets_replicas = ctx.policy.replicas.mode is Mode.AUTO and not ctx.target.conflict
-    sets_workers_live = ctx.policy.workers.mode is Mode.AUTO and not ctx.target.restart_delivery
+    another_controller_scales = ctx.target.conflict
+    new_workers_need_restart = ctx.target.restart_delivery
+    sets_replicas = ctx.policy.replicas.mode is Mode.AUTO and not another_controller_scales
+    sets_workers_live = ctx.policy.workers.mode is Mode.AUTO and not new_workers_need_restart
     return sets_replicas and sets_workers_live
 
 

@@ -10,7 +10,7 @@ The waiting jobs alone are not enough, because there are none whenever the pods 
 The running jobs can come from the broker, from the pods' own metrics, or from gates. A gate cannot see a job, but it
 estimates the running jobs from the provider calls that pass through it.
 
-This module also says when a busy pod may be removed, and builds the status conditions about the queue and its jobs.
+This module also says when a busy pod may be removed. `queue_conditions` reports on the queue in the status.
 
 Invariant: a service is without pods only while its queue is known to be empty.
 
@@ -23,7 +23,6 @@ from __future__ import annotations
 from itertools import accumulate
 from math import inf
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.estimators.demand import background
 from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.core.model.context import DecisionContext, Knowledge
@@ -45,18 +44,22 @@ def is_only_source(policy: Policy, target: Target, observation: Observation, sta
     if queue is None:
         return False
     # The pods' metrics come from a gate that the jobs do not pass through, so they say nothing about the jobs.
-    if queue.pod_metrics is PodMetrics.IGNORED or target.worker_gate:
+    gate_only_forwards_calls = target.worker_gate
+    if queue.pod_metrics is PodMetrics.IGNORED or gate_only_forwards_calls:
         return True
 
     # No metrics are expected without pods, or just after a service that scales to zero has got its first pods.
+    # If some pod reports runs all the same, they count.
+    scales_to_zero = queue.idles
     has_no_scraped_pods = target.replicas == 0 or (
-        queue.idles and is_waking(target.replicas, state, observation.evaluated_at)
+        scales_to_zero and is_waking(target.replicas, state, observation.evaluated_at)
     )
     if has_no_scraped_pods:
         return observation.at_least(SignalName.IN_FLIGHT) is None
 
     # Metrics are expected if the spec implies them, or if pods with the same image have exported them before.
     expects_pod_metrics = queue.pod_metrics is PodMetrics.REQUIRED or state.reporting_image == target.image
+    # The health Empty means that the query has worked, and found no pod that exports its runs.
     return not expects_pod_metrics and observation.signal(SignalName.IN_FLIGHT).health is Health.EMPTY
 
 
@@ -94,17 +97,18 @@ def idles(ctx: DecisionContext) -> bool:
 
 def is_known(policy: Policy, observation: Observation) -> bool:
     """Return whether every configured demand query has a trusted value."""
-    return all(observation.value(name) is not None for name in _demand_signals(policy))
+    return all(observation.value(name) is not None for name in demand_signals(policy))
 
 
 def has_lower_bound(policy: Policy, observation: Observation) -> bool:
     """Return whether every configured demand query has at least a partial value."""
-    return all(observation.at_least(name) is not None for name in _demand_signals(policy))
+    return all(observation.at_least(name) is not None for name in demand_signals(policy))
 
 
 def is_partial(ctx: DecisionContext) -> bool:
     """Return whether scaling follows the queue alone, and only a lower bound of its demand is known."""
-    return ctx.knowledge is Knowledge.EXTERNAL and not is_known(ctx.policy, ctx.observation)
+    follows_queue_alone = ctx.knowledge is Knowledge.EXTERNAL
+    return follows_queue_alone and not is_known(ctx.policy, ctx.observation)
 
 
 def is_blind(ctx: DecisionContext) -> bool:
@@ -113,11 +117,12 @@ def is_blind(ctx: DecisionContext) -> bool:
         return False
     # Incomplete data, which gives a lower bound, is tolerated for a short time, as after one failed query.
     # `core.visibility` sets `known_since` to None once the data has been incomplete for longer.
-    is_brief_gap = has_lower_bound(ctx.policy, ctx.observation) and ctx.state.known_since is not None
+    was_complete_recently = ctx.state.known_since is not None
+    is_brief_gap = has_lower_bound(ctx.policy, ctx.observation) and was_complete_recently
     return not is_brief_gap
 
 
-def _demand_signals(policy: Policy) -> tuple[SignalName, ...]:
+def demand_signals(policy: Policy) -> tuple[SignalName, ...]:
     """Return the signals that the demand consists of."""
     if _source_of_running_jobs(policy) is RunningJobs.SEPARATE:
         return (SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING)
@@ -125,7 +130,7 @@ def _demand_signals(policy: Policy) -> tuple[SignalName, ...]:
 
 
 def _source_of_running_jobs(policy: Policy) -> RunningJobs:
-    """Return how the broker reports the running jobs."""
+    """Return how the broker reports the running jobs: in one number with the waiting ones, separately, or never."""
     return policy.replicas.queue.running if policy.replicas.queue else RunningJobs.UNKNOWN
 
 
@@ -145,12 +150,13 @@ def demand(ctx: DecisionContext) -> float | None:
 
     seen_by_gates = background.runs(ctx)
     source = _source_of_running_jobs(ctx.policy)
-    if source is RunningJobs.INCLUDED:
+    if source is RunningJobs.INCLUDED:  # The reported number has the running jobs already, so none are added.
         return max(reported, seen_by_gates)
 
     if source is RunningJobs.SEPARATE:
         running = min(ctx.observation.at_least(SignalName.EXTERNAL_RUNNING) or 0.0, _max_counted_running_jobs(ctx))
-    elif ctx.has_only_gauge:  # The broker does not know the running jobs, but the pods do.
+    elif ctx.has_only_gauge:
+        # The broker does not know the running jobs, but the pods export that number, and no other metric of their runs.
         running = ctx.observation.at_least(SignalName.IN_FLIGHT) or 0.0
     else:
         running = 0.0
@@ -173,7 +179,8 @@ def _max_counted_running_jobs(ctx: DecisionContext) -> float:
     # Only ready pods count. If starting pods did, each scale-out would raise this limit. The same waiting jobs would
     # then be added on top of it, and cause another scale-out in every decision.
     pods_with_jobs = max(min(ctx.target.ready_replicas, ctx.target.replicas), 1)
-    return (replicas.external_target or 1.0) * pods_with_jobs
+    jobs_per_pod = replicas.external_target or 1.0
+    return jobs_per_pod * pods_with_jobs
 
 
 def explain_demand(ctx: DecisionContext) -> str:
@@ -217,78 +224,3 @@ def max_busy_pods(ctx: DecisionContext) -> int | None:
     The result is None if the gates do not show which pods those are, or if no pod would lose a job anyway.
     """
     return None if finishes_jobs(ctx) else background.max_busy_pods(ctx, running_jobs(ctx))
-
-
-# The conditions in the status of the AgentDeployment
-
-
-def metrics_available(ctx: DecisionContext) -> Condition | None:
-    """Return the MetricsAvailable condition if the queue is unknown or the only source of demand, else None."""
-    if is_blind(ctx):
-        reason, message = _why_blind(ctx)
-        return Condition(ConditionType.METRICS_AVAILABLE, False, Reason(reason), message)
-    if ctx.knowledge is Knowledge.EXTERNAL:
-        message = "The queue's metrics are available. No pod exports its own load, so scaling follows the queue."
-        return Condition(ConditionType.METRICS_AVAILABLE, True, Reason.SIGNALS_FRESH, message)
-    return None
-
-
-def _why_blind(ctx: DecisionContext) -> tuple[str, str]:
-    """Return the reason and the message that best explain why the demand is unknown."""
-    problems = ctx.observation.problems
-
-    # A problem of the demand queries comes first, because those of the pods' own metrics say nothing about the queue.
-    demand_details = {ctx.observation.signal(name).detail for name in _demand_signals(ctx.policy)}
-    for reason, message in problems:
-        if message in demand_details:
-            return reason, message
-
-    if has_lower_bound(ctx.policy, ctx.observation):
-        message = "Prometheus has returned incomplete data for externalDemand for a while, so capacity is not reduced."
-        return Reason.SIGNALS_PARTIAL, message
-
-    # Any other problem may affect all queries, except for a wrong framework, which concerns only the pods.
-    for reason, message in problems:
-        if reason != Reason.WRONG_FRAMEWORK:
-            return reason, message
-    return Reason.SIGNALS_EMPTY, "A query of externalDemand returned no usable value."
-
-
-def grace_period(ctx: DecisionContext) -> Condition | None:
-    """Return the GracePeriodTooShort condition, or None if there is nothing to say about the jobs.
-
-    The condition warns that jobs take longer than a terminating pod has to finish them. Its status is unknown if the
-    operator may remove busy pods, but the user has not stated how long jobs take.
-    """
-    kind = ConditionType.GRACE_PERIOD_TOO_SHORT
-    jobs = ctx.policy.jobs
-    grace_seconds = ctx.target.grace_seconds
-
-    if evidence := _evidence_of_long_jobs(ctx):
-        message = (
-            f"{evidence}, and Kubernetes kills a terminating pod after {grace_seconds:.0f} s. Scale-in avoids busy "
-            "pods, but rollouts and evictions interrupt jobs. Raise terminationGracePeriodSeconds in the pod template."
-        )
-        return Condition(kind, True, Reason.JOBS_OUTLAST_GRACE_PERIOD, message)
-    if jobs.max_seconds is not None:
-        message = "The longest job ends within the termination grace period."
-        return Condition(kind, False, Reason.JOBS_FIT_GRACE_PERIOD, message)
-    if jobs.finish_on_sigterm:
-        message = (
-            f"Scale-in removes busy pods, and Kubernetes kills them after {grace_seconds:.0f} s. Set "
-            "spec.jobs.maxDurationSeconds, so that the operator can check that this is long enough."
-        )
-        return Condition(kind, None, Reason.JOB_DURATION_UNKNOWN, message)
-    return None
-
-
-def _evidence_of_long_jobs(ctx: DecisionContext) -> str:
-    """Return the start of a sentence that says why jobs outlast the grace period, or an empty string if they do not."""
-    jobs = ctx.policy.jobs
-    grace_seconds = ctx.target.grace_seconds
-    if (jobs.max_seconds or 0) > grace_seconds:
-        return f"Jobs take up to {jobs.max_seconds} s (spec.jobs.maxDurationSeconds)"
-    runs_are_jobs = ctx.policy.replicas.queue is not None or jobs.finish_on_sigterm
-    if runs_are_jobs and ctx.amount(SignalName.SERVICE_TIME) > grace_seconds:
-        return "The average job takes longer than the grace period"
-    return ""

@@ -14,21 +14,16 @@ a full pod next to idle workers. Such a scrape counts as 1 if a queue has grown,
 Gates that share their queue also report their *links*: to how many of the other gates each one is connected. Missing
 links are evidence of separate queues too, and they show before any run has had to wait.
 
-A run is *late* if it waits for longer than the target of the queue-wait objective.
-
 Invariant: a queue counts as evidence only if workers are idle at the same time, and no provider holds the runs back.
 
 Example: three scrapes show a growing queue next to idle workers. The stranded share rises to 0.05, 0.10 and 0.14, so
-the pods count as having separate queues. A pod with 8 workers and runs of 10 s is then planned for a mean of 5.2 runs,
-at which about 95 % of its runs wait less than 5 s.
+the pods count as having separate queues. `safe_load` then computes the headroom that each pod needs.
 """
 
 from __future__ import annotations
 
-from functools import lru_cache
-from math import ceil, exp, log
+from math import ceil
 
-from agentscaler.core.estimators.slo.lateness import lateness_ratio
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import Routing, Sample, Work
@@ -50,26 +45,21 @@ no scrape could show that, and without the fading the extra pods would stay fore
 IDLE_SHARE = 0.1
 """The share of all workers that must be idle for a queue to count as evidence. Pods are scraped at different times, so
 a few workers can seem idle although none was."""
-MAX_LATENESS_RATIO = 3.0
-"""The highest `lateness_ratio` that `safe_concurrency` uses, which bounds the pods that a bad day adds.
-
-That ratio is the late runs of about the last day, divided by the number that the operator aims for.
-"""
-MIN_UTILIZATION = 0.25
-"""The lowest share of its workers that a pod is sized to keep busy. With very few workers and long runs, no affordable
-number of pods meets the objective behind random routing."""
 UNEVEN_SECONDS = 120.0
 """The load is uneven once a long queue has stood next to idle workers for this time plus two run times. A queue that
 random routing causes would have drained by then."""
-_BISECTIONS = 12
-"""The number of halvings in the search for a safe load. They find it to a 4,096th of the workers."""
+MIN_SPARE_PODS = 2
+"""The fewest pods that are allowed beyond those that get traffic while the load is uneven."""
 
 
 def learn_routing(ctx: DecisionContext) -> Routing:
     """Return what is known about the routing, with the evidence of a new scrape."""
     old = ctx.state.routing
     work = ctx.work
-    if work is None or not work.certain or work.at == old.scraped_at:
+    if work is None or not work.certain:  # Pods that have not reported could have idle workers, or a queue.
+        return old
+    is_already_counted = work.at == old.scraped_at
+    if is_already_counted:
         return old
     # Gates keep runs queued while the provider is unavailable. Workers are then idle next to a queue whatever the
     # routing is, so the scrape is no evidence.
@@ -78,6 +68,7 @@ def learn_routing(ctx: DecisionContext) -> Routing:
 
     stuck = _stuck_queue(ctx, work)
     required_seconds = UNEVEN_SECONDS + 2 * ctx.amount(SignalName.SERVICE_TIME)
+    # Once the load is uneven, it stays so for as long as the queue is stuck.
     is_uneven = stuck is not None and (old.uneven or ctx.now - stuck.at >= required_seconds)
     return Routing(stranded_share=_stranded_share(ctx, work), stuck=stuck, uneven=is_uneven, scraped_at=work.at)
 
@@ -94,6 +85,7 @@ def _available_workers(ctx: DecisionContext, work: Work) -> float:
     A gate that divides its workers fairly among clients leaves some *spare workers* idle on purpose. They are
     subtracted, because they are no sign of bad routing.
     """
+    # `work.pods` also counts pods that start or terminate, to which the load balancer sends no runs.
     all_workers = ctx.amount(SignalName.WORKER_LIMIT) * min(work.pods, ctx.target.ready_replicas)
     return all_workers - ctx.amount(SignalName.SPARE_WORKERS)
 
@@ -110,6 +102,7 @@ def _stranded_share(ctx: DecisionContext, work: Work) -> float:
     if not (has_same_pods and pods_have_applied_workers):
         return share
 
+    # If the two kinds of evidence differ, the one for separate queues counts, because it leads to more pods.
     findings = (_evidence_from_queue(ctx, work, previous), _evidence_from_peer_links(ctx, work.pods, share))
     evidence = max((finding for finding in findings if finding is not None), default=None)
     return share if evidence is None else share + EVIDENCE_WEIGHT * (evidence - share)
@@ -159,12 +152,13 @@ def _evidence_from_peer_links(ctx: DecisionContext, pods: float, stranded_share:
 def _stuck_queue(ctx: DecisionContext, work: Work) -> Sample | None:
     """Return since when a long queue has stood next to a whole pod's idle workers, and its length then; or None.
 
-    A queue is long if it cannot drain within the queue-wait objective (`work.surge`), and holds at least half of a
+    A queue is long if it cannot drain within the queue-wait objective, and holds at least half of a
     pod's workers and a quarter of the running runs.
     """
     workers = ctx.amount(SignalName.WORKER_LIMIT)
     idle_workers = _available_workers(ctx, work) - work.running
-    is_queue_short = not work.surge or work.queued < max(workers / 2, work.running / 4)
+    misses_wait_objective = work.surge
+    is_queue_short = not misses_wait_objective or work.queued < max(workers / 2, work.running / 4)
     if not workers or idle_workers < workers or is_queue_short:
         return None
 
@@ -172,7 +166,8 @@ def _stuck_queue(ctx: DecisionContext, work: Work) -> Sample | None:
     if old.stuck is None:
         return Sample(ctx.now, work.queued)
     # A queue that has halved is draining, so the time starts again, unless the load is already known to be uneven.
-    is_draining = work.queued < old.stuck.value / 2 and not old.uneven
+    initial_length = old.stuck.value
+    is_draining = work.queued < initial_length / 2 and not old.uneven
     return Sample(ctx.now, work.queued) if is_draining else old.stuck
 
 
@@ -190,65 +185,5 @@ def reached_replicas(ctx: DecisionContext) -> int | None:
     if not ctx.state.routing.uneven or ctx.work is None:
         return None
     busy_pods = ceil(ctx.work.running / max(ctx.amount(SignalName.WORKER_LIMIT), 1.0))
-    spare_pods = max(busy_pods // 2, 2)
+    spare_pods = max(busy_pods // 2, MIN_SPARE_PODS)  # half as many again
     return busy_pods + spare_pods
-
-
-def safe_concurrency(ctx: DecisionContext, workers: int) -> float | None:
-    """Return the mean runs at which a pod with its own queue meets the queue-wait objective.
-
-    The result is None if the pods share a queue, if there is no such objective, or if the run time is unknown.
-
-    For example, the objective is a p95 wait of 5 s, and runs take 10 s. Then 5 % of the runs may wait for longer than
-    0.5 run times. `_late_share` computes that share for any mean number of runs. With 8 workers, it reaches 5 % at a
-    mean of about 5.2 runs.
-    """
-    objective = ctx.policy.objectives.queue_wait
-    run_seconds = ctx.value(SignalName.SERVICE_TIME)
-    if objective is None or not run_seconds or not has_separate_queues(ctx):
-        return None
-
-    # The formula is only a model, so correct it by experience. `lateness_ratio` is above 1 if too many runs have been
-    # late in about the last day, and below 1 if few have. A ratio of 2 turns an allowed 5 % into 1.25 %.
-    late_share = (1.0 - objective.quantile) / min(lateness_ratio(ctx), MAX_LATENESS_RATIO) ** 2
-    late_share = min(max(late_share, 1e-6), 0.5)
-
-    # Express the allowed wait in run times. `_late_share` assumes exponentially distributed run times, whose relative
-    # variance is 1. For other run times, waits are (1 + variance) / 2 times as long (the Allen-Cunneen approximation),
-    # so the allowed wait is divided by that factor.
-    allowed_wait = objective.target_seconds / run_seconds * 2 / (1.0 + ctx.duration_variance)
-    allowed_wait = min(max(allowed_wait, 1e-3), 1e3)
-
-    # Rounding a logarithm to one decimal moves the value in steps of about 10 %. That makes the result cacheable, and
-    # keeps noise from moving it.
-    return _highest_safe_load(workers, round(log(allowed_wait), 1), round(log(late_share), 1))
-
-
-@lru_cache(maxsize=4096)
-def _highest_safe_load(workers: int, log_allowed_wait: float, log_late_share: float) -> float:
-    """Find by bisection the highest mean runs at which at most the given share of the runs waits too long."""
-    safe_load = 0.0
-    unsafe_load = float(workers)
-    for _ in range(_BISECTIONS):
-        load = (safe_load + unsafe_load) / 2
-        if _late_share(workers, load, exp(log_allowed_wait)) <= exp(log_late_share):
-            safe_load = load
-        else:
-            unsafe_load = load
-    return max(safe_load, MIN_UTILIZATION * workers)
-
-
-def _late_share(workers: int, load: float, allowed_wait: float) -> float:
-    """Return the share of a pod's runs that wait for longer than `allowed_wait` run times.
-
-    `load` is the pod's mean number of running runs. The pod is modeled as an M/M/c queue, the textbook model of c
-    workers with one queue, random arrivals and exponentially distributed run times.
-    """
-    # Erlang B, by its recurrence: the share of the runs that would find all workers busy if there were no queue.
-    blocked_share = 1.0
-    for worker_count in range(1, workers + 1):
-        blocked_share = load * blocked_share / (worker_count + load * blocked_share)
-    # Erlang C: the share of the runs that wait at all. Of those, the share that still waits after t run times is
-    # exp(-(workers - load) * t).
-    waiting_share = blocked_share / (1.0 - load / workers * (1.0 - blocked_share))
-    return waiting_share * exp((load - workers) * allowed_wait)

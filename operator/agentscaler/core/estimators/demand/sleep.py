@@ -10,9 +10,7 @@ Load balancers learn of a new pod with a delay. The standby and the pods are the
 *overlap*, before either stops. No phase is stored. Each follows from the live state, so the operator can restart in any
 of them.
 
-Three fields of `Standby` recur below. `request` describes a request that has found no pod, and is empty if there is
-none. `problem` says why the standby could not wake the service. `clash` says why a standby would do harm, for example
-because a PodDisruptionBudget would count it as a pod of the agent.
+`sleep_conditions` reports the result in the status.
 
 Invariant: a service is without pods only while a ready standby would hold a request and report it.
 
@@ -25,7 +23,6 @@ from __future__ import annotations
 
 from typing import Final
 
-from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.estimators.demand.queue import is_waking
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import Health, SignalName
@@ -44,13 +41,18 @@ def standby(ctx: DecisionContext) -> Standby:
     return ctx.target.standby or _NO_STANDBY
 
 
+def _has_request(ctx: DecisionContext) -> bool:
+    """Return whether the standby reports a request that has found no pod."""
+    return bool(standby(ctx).request)
+
+
 # When the last pod may be removed
 
 
 def is_idle(ctx: DecisionContext) -> bool:
     """Return whether complete metrics show that the service has been unused for long enough to sleep."""
     policy = ctx.policy.replicas.sleep
-    if policy is None or standby(ctx).request or ctx.knowledge is not Knowledge.KNOWN:
+    if policy is None or _has_request(ctx) or ctx.knowledge is not Knowledge.KNOWN:
         return False
     has_no_runs = ctx.work is not None and not ctx.work.load
     return has_no_runs and ctx.amount(SignalName.IDLE_TIME) >= policy.idle_seconds
@@ -59,7 +61,7 @@ def is_idle(ctx: DecisionContext) -> bool:
 def needs_no_pods(ctx: DecisionContext) -> bool:
     """Return whether the service is idle, or asleep with no request."""
     is_asleep = ctx.policy.replicas.sleep is not None and not ctx.current.replicas
-    return (is_asleep and not standby(ctx).request) or is_idle(ctx)
+    return (is_asleep and not _has_request(ctx)) or is_idle(ctx)
 
 
 def standby_can_take_over(ctx: DecisionContext) -> bool:
@@ -68,7 +70,7 @@ def standby_can_take_over(ctx: DecisionContext) -> bool:
     state = standby(ctx)
     if policy is None or state.ready_at is None or not may_wake(ctx):
         return False
-    if not ctx.target.replicas:
+    if not ctx.target.replicas:  # The service sleeps already.
         return True
 
     # `is_idle` uses Prometheus, whose samples are seconds old and can miss a request that has just arrived. This idle
@@ -82,7 +84,8 @@ def standby_can_take_over(ctx: DecisionContext) -> bool:
 
 def obstacle(ctx: DecisionContext) -> str:
     """Return why the service must keep a pod, with the remedy, or an empty string."""
-    return _obstacle_before_standby_starts(ctx) or standby(ctx).problem
+    why_standby_cannot_wake = standby(ctx).problem
+    return _obstacle_before_standby_starts(ctx) or why_standby_cannot_wake
 
 
 def _obstacle_before_standby_starts(ctx: DecisionContext) -> str:
@@ -107,6 +110,14 @@ def _obstacle_before_standby_starts(ctx: DecisionContext) -> str:
     is_rolling_out = target.old_ready_replicas and target.ready_replicas < target.replicas
     if standby(ctx).has_new_template or is_rolling_out:
         return "A changed pod template must run a ready pod first. If this persists, run `kubectl rollout status`."
+    return _harm_of_standby(ctx)
+
+
+def _harm_of_standby(ctx: DecisionContext) -> str:
+    """Return why a standby would do harm, or an empty string.
+
+    For example, a PodDisruptionBudget may count the standby as a pod of the agent.
+    """
     return standby(ctx).clash
 
 
@@ -116,10 +127,11 @@ def _obstacle_before_standby_starts(ctx: DecisionContext) -> str:
 def may_wake(ctx: DecisionContext) -> bool:
     """Return whether the user, and any other controller of the workload, lets the operator start pods."""
     replicas = ctx.policy.replicas
-    is_held_by_user = ctx.policy.paused_scale_out or ctx.is_stopped
+    is_forbidden_by_user = ctx.policy.paused_scale_out or ctx.is_stopped
     # In a conflict, another controller also sets the replicas. `may_grow` says that the operator still scales out.
-    is_held_by_conflict = ctx.target.conflict and not ctx.target.may_grow
-    return replicas.mode is Mode.AUTO and replicas.max > 0 and not (is_held_by_user or is_held_by_conflict)
+    is_left_to_other_controller = ctx.target.conflict and not ctx.target.may_grow
+    may_scale_out = replicas.mode is Mode.AUTO and replicas.max > 0
+    return may_scale_out and not (is_forbidden_by_user or is_left_to_other_controller)
 
 
 def needs_standby(ctx: DecisionContext, replicas: int) -> bool:
@@ -146,19 +158,19 @@ def _is_still_needed_after_wake(ctx: DecisionContext, replicas: int) -> bool:
     no more requests, it stops 30 s after the first pod, at 12:00:30. If it still holds some, it stays until 30 s after
     the last pod at most.
     """
-    state = standby(ctx)
-    if not state.is_running:
+    if not standby(ctx).is_running:
         return False
-    if ctx.target.remembered:  # The API server could not be read, so the pods may not be as they were.
+    api_server_is_unreadable = ctx.target.remembered
+    if api_server_is_unreadable:  # The pods that were last seen ready may be gone, so the standby stays.
         return True
 
-    overlap_seconds = 0 if state.clash else _overlap_seconds(ctx)  # A standby that does harm gets no overlap.
+    overlap_seconds = 0 if _harm_of_standby(ctx) else _overlap_seconds(ctx)  # A harmful standby gets no overlap.
     ready_by = ctx.now - overlap_seconds
     overlapped_pods = sum(pod.ready_at is not None and pod.ready_at <= ready_by for pod in ctx.target.pods)
     # Held requests may be waiting for further pods, so the standby then stays until all pods have overlapped with it.
     # It stops after that even if it still holds requests. Such a standby evidently cannot reach the pods, and would
     # keep failing the requests that the load balancer sends to it.
-    required_pods = replicas if state.request else 1
+    required_pods = replicas if _has_request(ctx) else 1
     return overlapped_pods < required_pods
 
 
@@ -168,7 +180,7 @@ def _overlap_seconds(ctx: DecisionContext) -> int:
     return max(OVERLAP_SECONDS, policy.drain_seconds if policy is not None else 0)
 
 
-# The conditions in the status of the AgentDeployment
+# When no metrics are expected
 
 
 def is_unscraped(ctx: DecisionContext) -> bool:
@@ -176,39 +188,3 @@ def is_unscraped(ctx: DecisionContext) -> bool:
     if ctx.policy.replicas.sleep is None:
         return False
     return not ctx.target.replicas or is_waking(ctx.target.replicas, ctx.state, ctx.now)
-
-
-def metrics_available(ctx: DecisionContext) -> Condition | None:
-    """Return the MetricsAvailable condition while no metrics are expected, else None."""
-    if not is_unscraped(ctx):
-        return None
-    if not ctx.target.replicas:
-        return Condition(ConditionType.METRICS_AVAILABLE, True, Reason.IDLE, "A service without pods needs no metrics.")
-    if ctx.knowledge is Knowledge.KNOWN:
-        return None
-    return Condition(ConditionType.METRICS_AVAILABLE, True, Reason.WAKING, "The new pods are not scraped yet.")
-
-
-def sleeping(ctx: DecisionContext, replicas: int) -> Condition | None:
-    """Return the Sleeping condition for this many pods, or None for a service that neither sleeps nor has a standby."""
-    kind = ConditionType.SLEEPING
-    policy = ctx.policy.replicas.sleep
-    state = standby(ctx)
-
-    if policy is None:
-        message = "The service no longer sleeps. Its standby stops once a pod is ready."
-        return Condition(kind, False, Reason.AWAKE, message) if state.is_running else None
-
-    if not replicas:
-        if may_wake(ctx):
-            return Condition(kind, True, Reason.IDLE, "The service has no pods until a request arrives.")
-        message = "Requests do not wake the service, because of spec.replicas, a schedule, the mode or a conflict."
-        return Condition(kind, False, Reason.SCALED_TO_ZERO, message)
-
-    if state.wake_failure:
-        return Condition(kind, False, Reason.WAKE_FAILED, state.wake_failure)
-    if message := obstacle(ctx):
-        return Condition(kind, False, Reason.CANNOT_SLEEP, message)
-    if not ctx.target.ready_replicas and is_unscraped(ctx):
-        return Condition(kind, False, Reason.WAKING, "The first pod is starting.")
-    return Condition(kind, False, Reason.AWAKE, f"The service may sleep after {policy.idle_seconds} s without use.")

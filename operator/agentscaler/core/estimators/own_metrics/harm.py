@@ -1,7 +1,7 @@
 """Do clients suffer from the last step of a scale-in?
 
 If pods have no gate and their capacity is unknown, `steps` scales them in by small *steps*. Each step gives the
-remaining pods more load than they have served before. This module tells `steps` when to undo one.
+remaining pods more load than they have served before. This module tells `served_load` when to undo one.
 
 The agent's own metrics can report a normal latency while runs wait for a thread, so the objectives alone would show an
 overload too late, or never. This module therefore compares several signals with their values just before the step,
@@ -38,6 +38,12 @@ from agentscaler.core.model.state import RECENT_SECONDS
 COMPLETION_SIGMAS = 2.5
 """The standard deviations by which the rate of completed runs has to fall. A lower number finds harm sooner, but each
 false alarm pauses the scale-in for an hour."""
+
+CURRENT_RATE_SECONDS = 120
+"""The time that the current rate of completed runs covers."""
+
+EARLIER_RATE_SECONDS = 300
+"""The time that the rate from before the step usually covers."""
 
 FAILURE_SIGMAS = 3.0
 """The standard deviations by which the failures of a metrics window may exceed the usual number by chance."""
@@ -101,8 +107,7 @@ def _fewer_runs_complete(ctx: DecisionContext, step: ScaleInStep) -> bool:
     sqrt(2 / 120 + 2 / 300) = 0.15, and the rate has to fall below 2 - 2.5 * 0.15 = 1.6.
     """
     runs_per_second = ctx.value(SignalName.REQUEST_RATE_120)
-    # The noise of both rates counts: the current one covers 120 s, and the one before the step covers 300 s.
-    standard_deviation = sqrt(max(step.runs_per_second, 0.0) * (1 / 120 + 1 / 300))
+    standard_deviation = sqrt(max(step.runs_per_second, 0.0) * (1 / CURRENT_RATE_SECONDS + 1 / EARLIER_RATE_SECONDS))
     lowest_by_chance = step.runs_per_second - COMPLETION_SIGMAS * standard_deviation
     return runs_per_second is not None and runs_per_second < lowest_by_chance
 
