@@ -143,9 +143,9 @@ ABLATIONS: dict[str, tuple[Ablation, ...]] = {
             "admitting a burst above 64 runs", {"estimators.concurrency.capacity.BURST_FACTOR": 0}, (_RANDOM_ASYNC,)
         ),
         Ablation("the minimum gain in workers", {"sizing.workers.MIN_GAIN": 1.0}, (x.HEAVY_STEADY,)),
-        Ablation("the reserve for a large run", {"estimators.memory.fit.fit_with_outlier": Returns(None)}, _HEAVY),
-        Ablation("a reserve for unseen peaks", {"estimators.memory.fit.TAIL_FACTOR": 1.0}, _HEAVY),
-        Ablation("a larger reserve in a new service", {"estimators.memory.fit.TAIL_WARM_UP_SECONDS": 1.0}, _HEAVY),
+        Ablation("the reserve for a large run", {"estimators.memory.outliers.fit_with_outlier": Returns(None)}, _HEAVY),
+        Ablation("a reserve for unseen peaks", {"estimators.memory.outliers.EXCESS_FACTOR": 1.0}, _HEAVY),
+        Ablation("a larger reserve in a new service", {"estimators.memory.outliers.WARM_UP_SECONDS": 1.0}, _HEAVY),
         Ablation(
             "fewer workers after OOM kills",
             {"estimators.memory.kills.KILL_FACTOR": 1.0},

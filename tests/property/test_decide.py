@@ -16,10 +16,11 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Decision, Step
+from agentscaler.core.model.memory import Footprint, Moments
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import SettingName
-from agentscaler.core.model.state import ControllerState, Footprint, Moments
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.core.restore import restore
 from agentscaler.core.sizing import proposal

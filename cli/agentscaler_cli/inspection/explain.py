@@ -16,8 +16,9 @@ from agentscaler.catalog.signals import CATALOGUE, ESSENTIAL
 from agentscaler.core.estimators.demand.routing import SEPARATE_QUEUES
 from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
 from agentscaler.core.explanation.pod_size import PodSize
+from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import ControllerState, PodLimit
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.wording import counted
 from agentscaler.stored import stored_state
 from agentscaler_cli.common.formatting import (

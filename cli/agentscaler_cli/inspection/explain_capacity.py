@@ -13,9 +13,10 @@ from agentscaler.core.estimators.concurrency.capacity import Source, ceilings, l
 from agentscaler.core.estimators.concurrency.curve import suspected
 from agentscaler.core.estimators.concurrency.knee import open_calls
 from agentscaler.core.explanation.metrics import UNMEASURED
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.policy import Mode, WorkerPolicy
-from agentscaler.core.model.state import Capacity, ControllerState
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.wording import counted
 from agentscaler_cli.common.formatting import plain_table
 

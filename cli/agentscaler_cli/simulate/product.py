@@ -25,8 +25,9 @@ from agentscaler.core.model.policy import (
     ReplicaPolicy,
     WorkerPolicy,
 )
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Breaker
-from agentscaler.core.model.state import ControllerState, Sample, Startup
+from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
 from agentscaler_cli.simulate.engine import state as c
 from agentscaler_cli.simulate.engine.call_sequence import CALL_MEDIAN_SECONDS

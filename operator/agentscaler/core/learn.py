@@ -38,15 +38,16 @@ from agentscaler.core.estimators.provider import watch_provider
 from agentscaler.core.estimators.scrapes import watch_timeouts
 from agentscaler.core.estimators.slo.crashes import watch_crashes
 from agentscaler.core.estimators.slo.error_budget import count_ended
-from agentscaler.core.estimators.slo.experiment import learn_experiment
+from agentscaler.core.estimators.slo.experiment_learning import learn_experiment
 from agentscaler.core.estimators.slo.lateness import count_late
 from agentscaler.core.estimators.slo.misses import watch_misses
 from agentscaler.core.estimators.startup import learn_startup
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, Observation
 from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Settings
-from agentscaler.core.model.state import ControllerState, Sample, with_transient_fields
+from agentscaler.core.model.state import ControllerState, with_transient_fields
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.history import note_needs, note_outage

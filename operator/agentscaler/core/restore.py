@@ -18,8 +18,9 @@ from __future__ import annotations
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Settings
-from agentscaler.core.model.state import ControllerState, Sample, with_transient_fields
+from agentscaler.core.model.state import ControllerState, with_transient_fields
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 

@@ -8,7 +8,9 @@ from typing import Any
 
 from agentscaler.api.conditions import Condition, ConditionType
 from agentscaler.core.decide import decide
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.memory import Footprint, Moments
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.policy import (
     Behavior,
@@ -22,7 +24,7 @@ from agentscaler.core.model.policy import (
     ScalingRules,
     WorkerPolicy,
 )
-from agentscaler.core.model.state import Capacity, ControllerState, Footprint, Moments
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 
 MEBIBYTE = 2**20

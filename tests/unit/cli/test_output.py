@@ -14,11 +14,15 @@ from typer.testing import CliRunner
 from agentscaler.api import crd
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
+from agentscaler.core.model.capacity import Capacity
+from agentscaler.core.model.curve import Curve, Point
 from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.memory import Footprint, PodLimit
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.core.model.own_metrics import Peak, ServedLoad
 from agentscaler.core.model.policy import Policy
-from agentscaler.core.model.state import Capacity, ControllerState, Curve, Footprint, PodLimit, Point, Sample, Startup
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_state
 from agentscaler.stored.decision_records import DecisionRecord, to_json

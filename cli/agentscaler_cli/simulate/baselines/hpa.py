@@ -8,7 +8,8 @@ from math import ceil
 
 from agentscaler.core.constraints.behavior import HPA_SCALE_DOWN, HPA_SCALE_UP
 from agentscaler.core.model.policy import PolicyType, ScalingRules, SelectPolicy
-from agentscaler.core.model.state import Change, Sample
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import Change
 from agentscaler_cli.simulate.baselines.hpa_rule import (
     CPU_INITIALIZATION_SECONDS,
     READINESS_DELAY_SECONDS,

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from math import ceil
 
-from agentscaler.core.model.state import Sample
+from agentscaler.core.model.sample import Sample
 
 CPU_INITIALIZATION_SECONDS = 300.0
 READINESS_DELAY_SECONDS = 30.0

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from math import isfinite
 
 from agentscaler.core.constraints.behavior import HPA_SCALE_DOWN
-from agentscaler.core.model.state import Sample
+from agentscaler.core.model.sample import Sample
 from agentscaler_cli.simulate.baselines.hpa import (
     IN_FLIGHT_TARGET,
     MAX_REPLICAS,

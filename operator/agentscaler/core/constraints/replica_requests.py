@@ -15,7 +15,8 @@ from __future__ import annotations
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.policy import Mode, Policy, ReplicaPolicy
-from agentscaler.core.model.state import ControllerState, Sample
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.values import replace
 
 

@@ -58,6 +58,7 @@ def conditions(
 
 def wakes_on_demand(ctx: DecisionContext) -> bool:
     """Return whether a service without pods is idle, as opposed to kept there by the user or another controller."""
+    # A service may have no pods if a message in its queue, or a request, would start one.
     may_idle_at_zero = queue.idles(ctx) or ctx.policy.replicas.sleep is not None
     return may_idle_at_zero and sleep.may_wake(ctx)
 
@@ -67,18 +68,21 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
     kind = ConditionType.SCALING_ACTIVE
     policy = ctx.policy
     are_replicas_tuned = policy.replicas.mode is Mode.AUTO
-    # `manual` is the value of `spec.replicas`.
-    if policy.replicas.manual == 0:
+    spec_replicas = policy.replicas.manual
+    if spec_replicas == 0:
         why = "spec.replicas is 0. Set it to 1 or more to start scaling."
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
-    if ctx.state.stopped and are_replicas_tuned:
+    was_scaled_to_zero_by_hand = ctx.state.stopped
+    if was_scaled_to_zero_by_hand and are_replicas_tuned:
         why = "The Deployment was scaled to 0 outside the operator. Scale it to 1 or more to resume autoscaling."
         return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
     if ctx.is_paused:
         return Condition(kind, False, Reason.PAUSED, "Tuning is paused. Set spec.paused to false to resume.")
 
     # If neither the operator, `spec.replicas` nor another controller sets the count, the user is told that it stays.
-    is_count_managed = are_replicas_tuned or ctx.state.manual_takes_precedence or ctx.target.conflict
+    spec_sets_count = ctx.state.manual_takes_precedence
+    other_controller_sets_count = ctx.target.conflict
+    is_count_managed = are_replicas_tuned or spec_sets_count or other_controller_sets_count
     note_on_count = "" if is_count_managed else " The replica count changes only when spec.replicas changes."
     modes = policy.modes.values()
     if Mode.AUTO not in modes:
@@ -88,9 +92,10 @@ def _scaling_active(ctx: DecisionContext, proposal: Proposal) -> Condition:
     if proposal.settings.replicas == 0:
         if wakes_on_demand(ctx):
             return _scaling_active_while_idle(ctx)
-        if are_replicas_tuned:
+        if are_replicas_tuned:  # Nothing would wake the service, so only a schedule can have allowed zero.
             why = "The idle service is scaled to zero, as a schedule allows."
             return Condition(kind, False, Reason.SCALED_TO_ZERO, why)
+
     # Missing metrics are no problem if the service sleeps or has only just woken up.
     if ctx.is_load_unknown and not sleep.is_unscraped(ctx):
         return Condition(kind, False, Reason.HOLDING_UNKNOWN, "Load metrics are missing, so capacity is not reduced.")
@@ -119,7 +124,7 @@ def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: Controller
     cause = _persistent_cause(ctx, state)
     if cause is not None:
         return Condition(kind, True, cause.reason, cause.message)
-    for limit in reversed(proposal.applied_limits):
+    for limit in reversed(proposal.applied_limits):  # A limit that was applied later has the higher priority.
         if limit.reported:
             return Condition(kind, True, limit.cause.reason, limit.condition)
     why = "No maximum or policy limits scaling. If there are more pods than expected, `agentscaler explain` shows why."
@@ -129,6 +134,7 @@ def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: Controller
 def _persistent_cause(ctx: DecisionContext, state: ControllerState) -> Cause | None:
     """Return a cause that is reported for as long as it exists, even if it changes no value in this decision."""
     if is_above_assumed_maximum(ctx):
+        # The workload has more replicas than the default maximum, and the user has stated no other.
         return Cause.UNSTATED_MAXIMUM
     if state.pending_replica_request is not None:
         # The user has asked for fewer pods that keep state in memory, and the load does not allow that yet.
@@ -136,8 +142,10 @@ def _persistent_cause(ctx: DecisionContext, state: ControllerState) -> Cause | N
     if bottleneck.is_shared(ctx):
         return Cause.SHARED_BOTTLENECK
     if is_sized_above_objective(ctx):
+        # The memory objective leaves runs so little room that a full pod is allowed to exceed it.
         return Cause.FIXED_MEMORY
     if ctx.bytes_above_objective:
+        # A pod exceeds the objective now. Its memory is *fixed* if fewer workers would not change that.
         return Cause.FIXED_MEMORY if is_memory_fixed(ctx) else Cause.MEMORY_PRESSURE
     return None
 

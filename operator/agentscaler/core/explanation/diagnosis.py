@@ -7,13 +7,10 @@ WorkerBound. If only 8 fit, it is ReplicaBound, because only more pods can help.
 
 Terms:
 
-- `Work` is the load of all pods together at one scrape: their running and queued runs, and a forecast.
 - A *surge* is a queue that takes longer to clear than the queue-wait objective allows.
 - A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
-- The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed.
 - A *backlog* is a pile-up of runs that have become slow. If more pods then complete no more runs, the pods have a
   *shared bottleneck*, such as a database.
-- A *background run* is a run that continues in the agent after its response has been sent.
 """
 
 from __future__ import annotations
@@ -29,8 +26,8 @@ from agentscaler.core.estimators.provider import hides_demand
 from agentscaler.core.estimators.slo import crashes, experiment, misses
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import Work
 from agentscaler.core.sizing.runs_per_pod import background_runs_per_pod
 
 OVERSIZED_SHARE = 0.4
@@ -61,7 +58,7 @@ def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
     if ctx.knowledge is Knowledge.EXTERNAL:
         # The pods take jobs from a message broker, and only the broker's queue shows the load.
         return _diagnose_queue(ctx)
-    work = ctx.work
+    work = ctx.work  # the running and queued runs of all pods together
     if work is None:
         return Diagnosis.UNKNOWN
 
@@ -69,7 +66,8 @@ def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
     is_provider_outage = ctx.state.replicas_before_outage and hides_demand(ctx)
     if bottleneck.is_shared(ctx) or is_provider_outage:
         return Diagnosis.DEPENDENCY_BOUND
-    if ctx.state.routing.uneven:
+    has_queue_beside_idle_pods = ctx.state.routing.uneven
+    if has_queue_beside_idle_pods:
         return Diagnosis.UNEVEN
     workers = ctx.applied_workers or 1
     if work.surge:
@@ -77,6 +75,7 @@ def _diagnose_capacity(ctx: DecisionContext) -> Diagnosis:
     exceeds_ceiling = work.sustained_load > (ceiling(ctx) or inf) * ctx.serving_pods
     if ctx.state.backlog is not None or exceeds_ceiling:
         return Diagnosis.SLOW
+    # A pod's capacity is the runs that it admits, or those that it is trusted to serve at full speed if they are fewer.
     return _diagnose_utilization(ctx, work, runs_per_pod=min(workers, trusted_runs(ctx)))
 
 
@@ -89,6 +88,8 @@ def _possible_workers(ctx: DecisionContext) -> int:
 def _diagnose_utilization(ctx: DecisionContext, work: Work, runs_per_pod: int) -> Diagnosis:
     """Return whether a service without a bottleneck is Idle, Oversized or Steady."""
     pods = ctx.serving_pods
+    # A *background run* continues in the agent after its response, so it is not a part of the load. If such runs are
+    # the larger part of the work, they show how full the pods are.
     background_runs = background.runs(ctx)
     if background_runs > work.load:
         background_capacity = background_runs_per_pod(ctx) * pods
@@ -96,9 +97,10 @@ def _diagnose_utilization(ctx: DecisionContext, work: Work, runs_per_pod: int) -
     # Short runs can start and end between two scrapes. If the pods count completed runs, that rate must be zero too.
     if work.load == 0 and (ctx.has_only_gauge or ctx.value(SignalName.REQUEST_RATE_60) == 0):
         return Diagnosis.IDLE
+    # The latency, error and memory objectives can need pods that are far from full. One pod is needed in any case.
     replicas_for_objectives = max(experiment.replicas(ctx), crowding.memory_replicas(ctx))
     if replicas_for_objectives > max(OVERSIZED_SHARE * pods, 1):
-        return Diagnosis.STEADY  # The objectives need these pods, although they are not full.
+        return Diagnosis.STEADY
     return Diagnosis.OVERSIZED if work.running < OVERSIZED_SHARE * runs_per_pod * pods else Diagnosis.STEADY
 
 
@@ -107,7 +109,8 @@ def _diagnose_queue(ctx: DecisionContext) -> Diagnosis:
     jobs = queue.demand(ctx)
     if not jobs:
         return Diagnosis.IDLE
-    capacity = (ctx.policy.replicas.external_target or 0.0) * ctx.target.ready_replicas
+    jobs_per_pod = ctx.policy.replicas.external_target or 0.0
+    capacity = jobs_per_pod * ctx.target.ready_replicas
     if jobs > capacity:
         return Diagnosis.REPLICA_BOUND
     return Diagnosis.OVERSIZED if jobs < OVERSIZED_SHARE * capacity else Diagnosis.STEADY

@@ -25,12 +25,15 @@ def hpa_replicas(ctx: DecisionContext, workers: int) -> int | None:
     running = ctx.value(SignalName.IN_FLIGHT)
     if running is None:
         return None
+    # In a rollout, the HPA also counts the ready pods of the previous version. Without ready pods, it changes nothing.
     ready_pods = ctx.target.ready_replicas + ctx.target.old_ready_replicas
     if ready_pods < 1:
         return ctx.target.replicas
 
-    milli_runs_per_pod = round(_MILLI * min(running, REPLICA_COUNT_BOUND * workers)) // ready_pods
+    bounded_runs = min(running, REPLICA_COUNT_BOUND * workers)  # This only keeps an absurd signal from overflowing.
+    milli_runs_per_pod = round(_MILLI * bounded_runs) // ready_pods
     usage_ratio = milli_runs_per_pod / (_TARGET_MILLI_RUNS_PER_WORKER * workers)
+    # The HPA keeps the replicas while the usage is within 10 % of its target.
     is_within_tolerance = abs(usage_ratio - 1.0) <= HPA_TOLERANCE
     replicas = ctx.target.replicas if is_within_tolerance else ceil(usage_ratio * ready_pods)
     return min(max(replicas, ctx.policy.replicas.min), ctx.policy.replicas.max)

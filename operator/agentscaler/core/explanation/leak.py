@@ -45,8 +45,8 @@ def _response(ctx: DecisionContext, leak: Leak) -> str:
         return "Pods are not replaced while new pods do not start. See the Stalled condition."
     response = "The operator replaces pods before that."
     if leak.is_proven and not leak.ceiling_bytes:
-        # The operator has stopped testing whether the growth ends. It still might, but only above the present memory
-        # limit.
+        # The leak is *proven*: the operator has stopped testing whether the growth ends. It still might, but only above
+        # the present memory limit. That advice does not apply to a pod that has stopped at a heap limit of its own.
         response += (
             " The growth did not end before a pod came close to its limit. If it is a heap or a cache of fixed"
             " size, raise the memory limit to 1.5 times that size."

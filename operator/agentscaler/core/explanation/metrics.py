@@ -60,8 +60,10 @@ def _pod_metrics_available(ctx: DecisionContext) -> Condition:
         why = "Prometheus reports all scrape targets of these pods as down."
         return Condition(kind, False, Reason.TARGETS_DOWN, why)
     if ctx.observation.problems:
+        # Some metric is not trusted. If the load is known without it, the condition stays true, and only warns.
         reason, message = ctx.observation.problems[0]
-        return Condition(kind, ctx.knowledge is Knowledge.KNOWN, Reason(reason), message)
+        is_load_known = ctx.knowledge is Knowledge.KNOWN
+        return Condition(kind, is_load_known, Reason(reason), message)
     # Metrics are briefly incomplete whenever a pod starts or stops. `known_since` is cleared only if that lasts.
     has_been_partial_for_long = ctx.knowledge is Knowledge.PARTIAL and ctx.state.known_since is None
     if has_been_partial_for_long:

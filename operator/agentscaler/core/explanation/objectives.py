@@ -13,8 +13,6 @@ Terms:
 
 - The *experiment* is the operator's test of whether more pods meet a missed latency or error objective.
 - A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
-- The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
-  concurrency, from which the operator measures how many runs a pod can serve.
 """
 
 from __future__ import annotations
@@ -63,6 +61,7 @@ def objectives_met(ctx: DecisionContext) -> Condition:
     else:
         without_data = _objectives_without_data(ctx)
         lines += [f"{name} has no data. {remedy}" for name, remedy in without_data if name not in missed]
+    # The status is false for a miss, unknown (None) if data are missing, and otherwise true.
     if missed:
         return Condition(kind, False, Reason.OBJECTIVE_MISSED, "\n".join(lines))
     if lines:
@@ -86,7 +85,9 @@ def objective_unreachable(ctx: DecisionContext) -> Condition:
             "check the model provider and whatever else all pods share, or relax the objective."
         )
         return Condition(kind, True, Reason.SERVICE_TIME, why)
-    if is_missed and not ctx.state.capacity.has_cohort_counters:
+    # Only a gate or a client library measures how long runs wait. Without one, just the experiment can give an answer.
+    pods_measure_waiting = ctx.state.capacity.has_cohort_counters
+    if is_missed and not pods_measure_waiting:
         why = "The latency objective is missed, and it is not known yet whether more pods help."
         return Condition(kind, None, Reason.NOT_TESTED, why)
     return Condition(kind, False, Reason.REACHABLE, "The latency objective is met, is not set, or may still be met.")
@@ -94,6 +95,8 @@ def objective_unreachable(ctx: DecisionContext) -> Condition:
 
 def lacks_memory(ctx: DecisionContext) -> bool:
     """Return whether the memory objective has had no metric for longer than new pods explain."""
+    # The delay counts from when the pods' own metrics appeared. After a restart of the operator, `recalled_since` has
+    # that time from Prometheus. If those metrics are missing too, the delay has not begun.
     load_known_since = ctx.state.recalled_since or ctx.state.known_since or ctx.now
     is_needed = ctx.target.ready_replicas > 0 and ctx.policy.objectives.memory_ratio is not None
     is_empty = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).health is Health.EMPTY
@@ -133,7 +136,7 @@ def _remedy_for_signal(ctx: DecisionContext, objective: Objective) -> str:
     health = ctx.observation.signal(measurement.SIGNALS[objective]).health
     if health in {Health.ERROR, Health.STALE}:
         return "Its query fails or its samples are old. Run `agentscaler explain` for details."
-    # While no run ends, or none succeeds, there is nothing to measure.
+    # An empty or invalid signal is a problem only if there is something to measure: runs end, and some succeed.
     has_successful_runs = ctx.value(SignalName.REQUEST_RATE_60) != 0 and ctx.amount(SignalName.ERROR_RATIO) < 1
     if health not in {Health.EMPTY, Health.INVALID} or not has_successful_runs:
         return ""
@@ -183,8 +186,9 @@ def _experiment_status(ctx: DecisionContext) -> str:
 
 def _response_to_memory(ctx: DecisionContext) -> str:
     """Say whether the operator lowers the memory of a pod by more replicas or by fewer workers, or cannot lower it."""
-    for_runs = crowding.memory_replicas(ctx) if ctx.work else 0
-    replicas_for_memory = max(for_runs, crowding.replicas_after_kills(ctx))
+    is_load_known = ctx.work is not None
+    replicas_for_runs = crowding.memory_replicas(ctx) if is_load_known else 0
+    replicas_for_memory = max(replicas_for_runs, crowding.replicas_after_kills(ctx))
     # Pods without a worker limit are protected by adding replicas. If memory alone needs more than half of the current
     # replicas, the message names that remedy.
     memory_needs_most_replicas = 2 * replicas_for_memory > ctx.current.replicas

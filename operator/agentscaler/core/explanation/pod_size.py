@@ -142,6 +142,7 @@ def _recommend_memory(policy: Policy, target: Target, state: ControllerState) ->
     if state.leak is not None:
         return _MemorySize(None, None, "No memory size is recommended, because a leak fills any limit.")
     usage = state.usage
+    # Scrapes rarely catch the peak that kills a pod. But a killed pod has used all of its limit, `killed_bytes`.
     request_bytes = max(usage.peak_bytes, usage.killed_bytes)
     limit_bytes = max(SIZE_MARGIN * usage.peak_bytes, KILLED_MARGIN * usage.killed_bytes)
     evidence = f"The largest pod used up to {_format_size(usage.peak_bytes)}."
@@ -164,7 +165,9 @@ def _recommend_memory(policy: Policy, target: Target, state: ControllerState) ->
     )
     ceiling = lowest_ceiling(state.capacity)
     if ceiling is not None:
-        request_bytes = max(request_bytes, model.base + min(ceiling.runs, workers) * model.run)
+        # The operator plans a pod for the runs at its ceiling, so the request has to cover those that the pod admits.
+        planned_runs = min(ceiling.runs, workers)
+        request_bytes = max(request_bytes, model.base + planned_runs * model.run)
         evidence += f" Its concurrency ceiling is {counted(ceiling.runs, 'run')}."
     if _is_still_growing(usage):
         evidence += " Its memory is still growing, so the limit is not lowered."

@@ -61,9 +61,9 @@ def reason_and_summary(
         steps = _decisive_steps(_applied_steps(ctx, proposal, setting), before, after)
         if steps:
             causes += [(step.reason, step.message) for step in steps]
-        else:
+        else:  # No rule has changed the setting, so the user has.
             causes.append((Reason.MANUAL, "set in the spec"))
-    main_reason, _ = causes[0]
+    main_reason, _ = causes[0]  # `changed` has the most important setting first.
     distinct_clauses = dict.fromkeys(clause for _, clause in causes)
     return main_reason, f"{', '.join(changes)}: {'; '.join(distinct_clauses)}"
 
@@ -73,7 +73,10 @@ def _or_unset(value: int | str | None) -> int | str:
 
 
 def _applied_steps(ctx: DecisionContext, proposal: Proposal, setting: SettingName) -> list[Step]:
-    """Return the steps of a setting. Outside Auto mode, they are only recommendations and explain no change."""
+    """Return the steps of a setting. Outside Auto mode, they are only recommendations and explain no change.
+
+    The exception is a service that the user has stopped, because `spec.replicas: 0` applies in any mode.
+    """
     if ctx.policy.modes[setting] is not Mode.AUTO and not ctx.is_stopped:
         return []
     return [step for step in proposal.steps if step.setting is setting]
@@ -105,12 +108,14 @@ def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Dia
 
 def _reason_for_no_change(ctx: DecisionContext, proposal: Proposal, diagnosis: Diagnosis) -> Reason:
     """Return the first reason that explains why nothing changes."""
-    # `manual` is the value of `spec.replicas`.
-    if ctx.policy.replicas.manual == 0:
+    spec_replicas = ctx.policy.replicas.manual
+    if spec_replicas == 0:
         return Reason.SCALED_TO_ZERO
     if ctx.is_paused:
         return Reason.PAUSED
-    if ctx.target.conflict and ctx.policy.replicas.mode is not Mode.OFF:
+    # Another controller that sets the replicas is no conflict if the user has turned their tuning off.
+    other_controller_sets_replicas = ctx.target.conflict
+    if other_controller_sets_replicas and ctx.policy.replicas.mode is not Mode.OFF:
         return Reason.HOLDING_CONFLICT
     if ctx.live.replicas == 0:
         waits_for_work = diagnosis is Diagnosis.IDLE and wakes_on_demand(ctx)

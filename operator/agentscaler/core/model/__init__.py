@@ -1,7 +1,8 @@
 """The values that a decision reads and returns. They are frozen dataclasses, and contain no scaling rules.
 
 - The inputs are `policy` (what the user wants), `target` (what Kubernetes reports) and `observation` (the metrics).
-- `state` is what the operator has learned in earlier decisions.
+- `state` is what the operator has learned in earlier decisions. Its larger parts have their own modules, such as
+  `load`, `capacity`, `memory` and `experiment`.
 - `context` bundles these four for the rules.
 - The output is `decision`, which contains the new `settings` and the next state.
 

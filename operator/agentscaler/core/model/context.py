@@ -20,10 +20,11 @@ from dataclasses import dataclass
 from enum import StrEnum
 from math import inf
 
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import SettingName, Settings, describe
-from agentscaler.core.model.state import ControllerState, Work
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 
 DEFAULT_WAIT_TARGET_SECONDS = 5.0

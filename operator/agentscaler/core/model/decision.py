@@ -20,8 +20,9 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from agentscaler.api.conditions import Condition, Reason
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.settings import SettingName, Settings
-from agentscaler.core.model.state import ControllerState, Work
+from agentscaler.core.model.state import ControllerState
 
 
 class Diagnosis(StrEnum):

@@ -8,8 +8,8 @@ is the *experiment*, and each change of the pods is a *step*. Later steps test w
 The experiment counts pods as `pods_per_rate`, the pods divided by the runs per second, so that its result follows the
 load. For example, 6 pods for 2 runs per second are a `pods_per_rate` of 3, which gives 12 pods at 4 runs per second.
 
-`estimators.slo.misses` and `estimators.slo.experiment` update these values. All points in time are Unix times in
-seconds.
+`estimators.slo.misses` and `estimators.slo.experiment_learning` update these values. All points in time are Unix times
+in seconds.
 """
 
 from __future__ import annotations

@@ -29,8 +29,9 @@ from agentscaler.core.estimators.concurrency.capacity import (
     trusted_runs_with_source,
 )
 from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.state import Capacity, Work
+from agentscaler.core.model.load import Work
 from agentscaler.core.sizing.proposal import replicas_for
 from agentscaler.core.sizing.scout import has_scout, usual_trial_runs
 

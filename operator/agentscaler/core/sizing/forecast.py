@@ -20,8 +20,8 @@ from typing import NamedTuple
 from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
 from agentscaler.core.estimators.memory.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.policy import Mode
-from agentscaler.core.model.state import Work
 from agentscaler.core.model.wording import counted
 from agentscaler.core.sizing import headroom
 from agentscaler.core.sizing.runs_per_pod import effective_workers, planned_runs

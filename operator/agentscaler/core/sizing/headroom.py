@@ -29,8 +29,8 @@ from agentscaler.core.constraints.behavior import HPA_TOLERANCE
 from agentscaler.core.estimators.concurrency.capacity import has_no_slack
 from agentscaler.core.estimators.slo.lateness import MAX_HEADROOM_FACTOR, lateness_ratio
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import NOISE_SIGMAS, RATE_SECONDS, SignalName
-from agentscaler.core.model.state import Work
 from agentscaler.core.model.values import last_result
 from agentscaler.core.sizing.separate_queues import slots_for_separate_queues
 

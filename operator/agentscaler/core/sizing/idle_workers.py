@@ -25,10 +25,10 @@ from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
 from agentscaler.core.estimators.memory.fit import free_bytes
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Mode, Range
 from agentscaler.core.model.settings import SettingName
-from agentscaler.core.model.state import Work
 from agentscaler.core.sizing.cache import GROWTH, MIN_CHANGE, next_larger_size
 from agentscaler.core.sizing.proposal import Proposal
 

@@ -23,7 +23,7 @@ Terms:
 from __future__ import annotations
 
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, ceiling, trusted_runs
-from agentscaler.core.estimators.memory.fit import fit_with_outlier
+from agentscaler.core.estimators.memory.outliers import fit_with_outlier
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode

@@ -25,10 +25,10 @@ from agentscaler.core.estimators.concurrency.capacity import (
 )
 from agentscaler.core.estimators.concurrency.cohorts import applied_horizon
 from agentscaler.core.estimators.concurrency.proof import is_doubtful
-from agentscaler.core.estimators.memory.fit import fit_with_outlier
+from agentscaler.core.estimators.memory.outliers import fit_with_outlier
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import Capacity
 
 LONG_HORIZON_SECONDS = 160
 """The horizon, in seconds, from which runs count as long.

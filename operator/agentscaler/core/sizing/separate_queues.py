@@ -15,8 +15,9 @@ from math import ceil
 
 from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP
 from agentscaler.core.estimators.demand.safe_load import safe_concurrency
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.state import Capacity, Work
+from agentscaler.core.model.load import Work
 from agentscaler.core.sizing.runs_per_pod import planned_runs, sustained_workers
 
 

@@ -32,8 +32,9 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import RATE_SECONDS
-from agentscaler.core.model.state import Sample, Work
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.sizing.headroom import with_spare_slots
 from agentscaler.core.sizing.proposal import replicas_for
 from agentscaler.core.sizing.runs_per_pod import planned_runs

@@ -23,13 +23,13 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.concurrency.capacity import ceiling, max_workers_while_scaling, worker_cap
 from agentscaler.core.estimators.concurrency.proof import is_doubtful
 from agentscaler.core.estimators.memory.fit import fit
-from agentscaler.core.estimators.memory.leak import restorable_workers
+from agentscaler.core.estimators.memory.leak_recovery import restorable_workers
 from agentscaler.core.estimators.slo.error_budget import budget_burns
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName
-from agentscaler.core.model.state import Work
 from agentscaler.core.model.wording import counted
 from agentscaler.core.sizing.proposal import Proposal
 

@@ -9,7 +9,8 @@ import yaml
 
 from agentscaler.core.constraints.behavior import HPA_SCALE_DOWN, HPA_SCALE_UP
 from agentscaler.core.model.policy import PolicyType, ScalingPolicy, ScalingRules, SelectPolicy
-from agentscaler.core.model.state import Change, Sample
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import Change
 from agentscaler_cli.simulate.baselines.hpa import Controller, limited, rate_limit
 from agentscaler_cli.simulate.baselines.hpa_rule import (
     Group,

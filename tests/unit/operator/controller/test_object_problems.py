@@ -8,8 +8,9 @@ from typing import Any
 import pytest
 
 from agentscaler.controller.report.problems import OOM_KILL_SECONDS, problems_of
+from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.observation import Health
-from agentscaler.core.model.state import ControllerState, PodLimit
+from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.read.live_state_parser import pod_facts
 from agentscaler.telemetry.metrics import Telemetry
 from tests.support.controller.status import inputs, live

@@ -8,8 +8,8 @@ import pytest
 from rich.console import Console
 
 from agentscaler.core.decide import decide
+from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.observation import Health
-from agentscaler.core.model.state import PodLimit
 from agentscaler.stored.decision_records import from_json
 from agentscaler_cli.inspection.explain import explained, from_record
 from tests.support.controller.fake_cluster import FakeCluster

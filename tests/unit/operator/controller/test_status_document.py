@@ -14,8 +14,9 @@ from agentscaler.api.status import AgentDeploymentStatus
 from agentscaler.controller.observe import blockers
 from agentscaler.controller.status import document
 from agentscaler.controller.status.facts import DeliveryState, Inputs
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.observation import Health, Observation, SignalName
-from agentscaler.core.model.state import Capacity, Change, ControllerState
+from agentscaler.core.model.state import Change, ControllerState
 from agentscaler.kube.client.errors import Problem
 from agentscaler.kube.read.live_state import ConflictFacts, LiveState
 from agentscaler.kube.read.live_state_parser import pod_facts

@@ -4,10 +4,11 @@ from dataclasses import replace
 
 import pytest
 
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE, Mode, ReplicaPolicy, WorkerPolicy
-from agentscaler.core.model.state import Capacity, ControllerState
+from agentscaler.core.model.state import ControllerState
 from agentscaler_cli.common.manifest import policy_of
 from agentscaler_gate.defaults import QUEUE_SIZE
 from tests.support.api.corpus import owned

@@ -20,8 +20,9 @@ from agentscaler.core.model.policy import (
     SelectPolicy,
     WorkerPolicy,
 )
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Breaker, Cache, Settings
-from agentscaler.core.model.state import Change, ControllerState, Sample
+from agentscaler.core.model.state import Change, ControllerState
 from agentscaler_cli.simulate.baselines.hpa_rule import stabilized
 from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, POLICY, TARGET, Loop
 

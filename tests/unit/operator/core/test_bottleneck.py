@@ -7,9 +7,9 @@ from statistics import median
 import pytest
 
 from agentscaler.api.conditions import ConditionType
+from agentscaler.core.model.load import Backlog
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import WorkerPolicy
-from agentscaler.core.model.state import Backlog
 from agentscaler.stored import stored_state
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service

@@ -15,8 +15,9 @@ from agentscaler.core.estimators.memory.footprint import fitted_line
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.policy import Behavior, Mode, ScalingRules, WorkerPolicy
+from agentscaler.core.model.run_counts import Lateness
 from agentscaler.core.model.settings import Settings
-from agentscaler.core.model.state import ControllerState, Lateness
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
 from agentscaler.core.restore import restore
 from agentscaler.stored.stored_state import decode, encode

@@ -7,8 +7,9 @@ from math import exp, inf, log
 import pytest
 
 from agentscaler.core.estimators.concurrency import curve, proof, proof_evidence
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
-from agentscaler.core.model.state import Capacity, ControllerState
+from agentscaler.core.model.state import ControllerState
 from tests.support.core.worlds import POLICY, START, Loop, observe
 
 HORIZON = 20.0

@@ -12,11 +12,16 @@ from agentscaler.core.estimators.concurrency.capacity import (
     trusted_runs_with_source,
 )
 from agentscaler.core.estimators.concurrency.refusals import FIRST_HOLD_SECONDS
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import Cohort, Level
+from agentscaler.core.model.curve import Curve, Point
+from agentscaler.core.model.load import Backlog
+from agentscaler.core.model.memory import Moments
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Settings
-from agentscaler.core.model.state import Backlog, Capacity, ControllerState, Curve, Moments, Point, Sample
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
 from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service

@@ -8,10 +8,10 @@ import pytest
 
 from agentscaler.core.estimators.concurrency import knee
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, trusted_runs_with_source
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.policy import WorkerPolicy
-from agentscaler.core.model.state import Capacity
 from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.effort import seed_cases

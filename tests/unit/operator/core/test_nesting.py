@@ -4,9 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.settings import Settings
-from agentscaler.core.model.state import ControllerState, PodLimit
+from agentscaler.core.model.state import ControllerState
 from tests.support.core.worlds import POLICY, TARGET, Loop
 
 BASE, LIMIT, WORKERS = 100e6, 1000e6, 4

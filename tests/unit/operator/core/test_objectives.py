@@ -9,7 +9,8 @@ import pytest
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Objectives, Policy, QuantileObjective
-from agentscaler.core.model.state import ControllerState, Lateness
+from agentscaler.core.model.run_counts import Lateness
+from agentscaler.core.model.state import ControllerState
 from tests.support.core.worlds import START, TARGET, observe
 
 PROMISED = Policy(interval_seconds=60, objectives=Objectives(queue_wait=QuantileObjective(0.99, 1.0)))

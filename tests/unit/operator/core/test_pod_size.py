@@ -9,10 +9,12 @@ import pytest
 from rich.console import Console, Group
 
 from agentscaler.core.explanation.pod_size import PodSize, Resources, recommend_size
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.leak import Leak
+from agentscaler.core.model.memory import Footprint
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.settings import Settings
-from agentscaler.core.model.state import Capacity, ControllerState, Footprint
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.model.usage import Usage
 from agentscaler.kube.read.live_state_parser import template_of

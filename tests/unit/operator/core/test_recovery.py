@@ -10,9 +10,10 @@ from typing import Any
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.model.memory import Footprint, Moments
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Behavior, ReplicaPolicy, ScalingRules, WorkerPolicy
-from agentscaler.core.model.state import ControllerState, Footprint, Moments
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
 from agentscaler.core.restore import restore
 from tests.support.core.flow import Flow

@@ -4,7 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from agentscaler.core.model.state import Backlog, Capacity, ControllerState, PodLimit, Sample
+from agentscaler.core.model.capacity import Capacity
+from agentscaler.core.model.load import Backlog
+from agentscaler.core.model.memory import PodLimit
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
 from agentscaler.kube.read.live_state_parser import template_of
 from tests.support.core.closed_loop import HOUR, Agent, Service

@@ -10,9 +10,9 @@ import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.estimators.demand.routing import SEPARATE_QUEUES
+from agentscaler.core.model.load import Routing
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
-from agentscaler.core.model.state import Routing
 from tests.support.core.closed_loop import HOUR, Agent, Service, least_loaded
 from tests.support.core.worlds import POLICY, TARGET, Loop, condition, without_hold
 

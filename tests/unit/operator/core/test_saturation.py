@@ -7,7 +7,7 @@ from statistics import fmean, median
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.model.state import Capacity
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service, least_loaded
 from tests.support.core.worlds import condition

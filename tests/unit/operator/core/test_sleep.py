@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.estimators.demand.sleep import OVERLAP_SECONDS
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import (
     Behavior,
@@ -22,7 +23,6 @@ from agentscaler.core.model.policy import (
     SelectPolicy,
     SleepPolicy,
 )
-from agentscaler.core.model.state import Capacity
 from agentscaler.core.model.target import Pod, Standby, Target
 from agentscaler.stored import stored_state
 from tests.support.core.worlds import BUSY, POLICY, START, Loop, blind, condition

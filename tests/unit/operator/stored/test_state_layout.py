@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import asdict, fields
 
-from agentscaler.core.model.state import ControllerState, Footprint, Startup
+from agentscaler.core.model.memory import Footprint
+from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.stored.state_layout import from_stored, to_stored
 
 STATE = asdict(ControllerState(startup=Startup(41.0, 7.0), footprint=Footprint(run_bytes=5.0, excess_bytes=6.0)))

@@ -11,8 +11,11 @@ import pytest
 
 from agentscaler.api.conditions import Condition, ConditionType, Reason, find_condition
 from agentscaler.core.decide import decide
+from agentscaler.core.model.capacity import Capacity
+from agentscaler.core.model.run_counts import Lateness
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Breaker, Cache, Settings
-from agentscaler.core.model.state import Capacity, Change, ControllerState, LatencyLimit, Lateness, Sample
+from agentscaler.core.model.state import Change, ControllerState, LatencyLimit
 from agentscaler.stored import settings_file, state_versions, stored_state
 from agentscaler.stored.decision_records import from_json
 from tests.support import DATA

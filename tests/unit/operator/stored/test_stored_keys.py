@@ -8,8 +8,12 @@ from dataclasses import replace
 from pydantic import TypeAdapter
 
 from agentscaler.core.decide import decide
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.experiment import Attempt, Experiment, Pause
-from agentscaler.core.model.state import Capacity, ControllerState, PodLimit, Sample, Work
+from agentscaler.core.model.load import Work
+from agentscaler.core.model.memory import PodLimit
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import ControllerState
 from agentscaler.stored import state_versions
 from agentscaler.stored.decision_records import DecisionRecord, Records, from_json, to_json
 from agentscaler.stored.stored_state import decode, encode, replica_requests

@@ -29,9 +29,9 @@ from agentscaler.core.estimators.demand.routing import reached_replicas
 from agentscaler.core.estimators.own_metrics import steps
 from agentscaler.core.estimators.startup import is_rollout_stalled
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Backlog
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName
-from agentscaler.core.model.state import Backlog
 
 
 def unknown_capacity(ctx: DecisionContext) -> Iterator[Limit]:

@@ -21,7 +21,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit, no_reduction
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.demand import queue
-from agentscaler.core.estimators.slo import experiment
+from agentscaler.core.estimators.slo import failing_runs
 from agentscaler.core.estimators.slo.error_budget import budget_burns
 from agentscaler.core.estimators.startup import blocking_pod, is_rollout_stalled
 from agentscaler.core.model.context import DecisionContext, Knowledge
@@ -45,7 +45,7 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
         if budget_burns(ctx):
             # There is no outage, but more runs fail than the error objective allows. The pods stay until the operator
             # can test whether more pods help.
-            yield Limit(Cause.FAILING_RUNS, min=experiment.held_replicas(ctx))
+            yield Limit(Cause.FAILING_RUNS, min=failing_runs.replicas_to_keep(ctx))
     elif provider.hides_demand(ctx):  # The provider still fails so badly that the load does not show the demand.
         yield from _outage_limits(ctx, replicas_before_outage)
     else:  # Metrics are missing, so the outage may or may not have ended. That does not block a scale-out.

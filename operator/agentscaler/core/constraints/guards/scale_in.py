@@ -22,10 +22,10 @@ from agentscaler.core.estimators.removal.drain import (
     cut_runs,
     drainable_pods,
     idle_pods,
-    is_share_measured,
     leaving_pods,
     unstarted_replicas,
 )
+from agentscaler.core.estimators.removal.outlasting import is_share_measured
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.wording import rounded
 

@@ -27,8 +27,8 @@ from agentscaler.core.estimators.concurrency.throughput import (
     usual_run_seconds,
 )
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
-from agentscaler.core.model.state import Backlog, Work
 
 BACKLOG_LOAD = 2.0
 """Runs count as slow if the load is this multiple of what the arrivals usually cause, plus noise. A lower multiple

@@ -32,8 +32,8 @@ from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.estimators.concurrency.throughput import arrival_rate, own_ceiling, runs_time_out
 from agentscaler.core.estimators.concurrency.total_limit import HEADROOM
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE
-from agentscaler.core.model.state import Backlog, Work
 
 POD_STEP = 2.0
 """Pods may grow by this factor before they have to complete more runs. A smaller step would be hard to judge and slow

@@ -30,10 +30,10 @@ from typing import NamedTuple
 
 from agentscaler.core.estimators.concurrency import curve, proof
 from agentscaler.core.estimators.concurrency.utilization import TARGET_UTILIZATION
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.policy import Mode, WorkerPolicy
-from agentscaler.core.model.state import Capacity
 from agentscaler.core.model.values import last_result
 
 DEFAULT_WORKERS = 8

@@ -19,10 +19,10 @@ the cohort, and the next decision starts a new one.
 
 from __future__ import annotations
 
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SCRAPES_PER_RATE, Observation
-from agentscaler.core.model.state import Capacity
 
 COHORTS_PER_HORIZON = 4
 """The number of cohorts that span one horizon. Shorter cohorts have fewer runs to compare. In longer ones, the

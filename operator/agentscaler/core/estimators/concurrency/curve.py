@@ -34,7 +34,7 @@ from dataclasses import replace
 
 from agentscaler.core.estimators.concurrency.curve_fit import fit_all_candidates
 from agentscaler.core.model.cohort import LEVELS, Cohort
-from agentscaler.core.model.state import Curve, Point
+from agentscaler.core.model.curve import Curve, Point
 
 TIED = 0.5
 """A candidate within this score of the best one counts as equally good. The odds against it are below 2 to 1."""

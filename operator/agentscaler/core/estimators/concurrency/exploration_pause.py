@@ -17,9 +17,10 @@ from __future__ import annotations
 
 from agentscaler.core.estimators.concurrency import cohorts
 from agentscaler.core.estimators.concurrency.capacity import is_paused
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import Capacity, Sample
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.values import replace
 
 FIRST_PAUSE_HORIZONS = 4.0

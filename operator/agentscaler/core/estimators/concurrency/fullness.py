@@ -26,9 +26,9 @@ from statistics import fmean
 from agentscaler.core.estimators.concurrency.refusals import with_refusals
 from agentscaler.core.estimators.concurrency.utilization import with_sample
 from agentscaler.core.estimators.startup import blocking_pod
+from agentscaler.core.model.capacity import Capacity, Utilization
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
-from agentscaler.core.model.state import Capacity, Utilization
 from agentscaler.core.model.values import replace
 
 CPU_MEASUREMENT_SECONDS = 30.0

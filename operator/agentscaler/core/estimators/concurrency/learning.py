@@ -30,10 +30,10 @@ from agentscaler.core.estimators.concurrency import (
 )
 from agentscaler.core.estimators.concurrency.capacity import is_paused, trusted_runs
 from agentscaler.core.estimators.concurrency.horizon import choose_horizon
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.open_calls import WARM_UP_SECONDS, Knee
-from agentscaler.core.model.state import Capacity
 from agentscaler.core.model.values import replace
 
 

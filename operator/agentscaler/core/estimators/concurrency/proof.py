@@ -26,7 +26,7 @@ from math import exp, inf
 
 from agentscaler.core.estimators.concurrency.curve import PLAUSIBLE, TIED, score_of_no_ceiling
 from agentscaler.core.model.cohort import LEVELS
-from agentscaler.core.model.state import Curve
+from agentscaler.core.model.curve import Curve
 
 DOUBTFUL_SCORE = -PLAUSIBLE / 2
 """Below this score, runs above a level have probably been slower. The odds are more than 4 to 1."""

@@ -16,9 +16,10 @@ from __future__ import annotations
 
 from statistics import fmean
 
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
-from agentscaler.core.model.state import Capacity, Sample
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.values import replace
 
 FIRST_HOLD_SECONDS = 1200.0

@@ -27,10 +27,11 @@ from agentscaler.core.estimators.concurrency import (
     proof,
     proof_evidence,
 )
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.curve import Curve
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import Capacity, Curve
 from agentscaler.core.model.values import replace
 
 

@@ -27,8 +27,8 @@ from statistics import fmean
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.concurrency.capacity import ceiling, worker_cap
 from agentscaler.core.model.context import DecisionContext, Knowledge
+from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
-from agentscaler.core.model.state import Backlog, Work
 
 FAILING_SHARE = 0.05
 """Runs are taken to time out if this share of them fails in addition to the usual errors. The metrics do not say why a

@@ -34,9 +34,9 @@ from agentscaler.core.estimators.concurrency.throughput import (
     runs_time_out,
 )
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode
-from agentscaler.core.model.state import Backlog, Work
 from agentscaler.core.model.values import replace
 
 HEADROOM = 1.25

@@ -19,7 +19,7 @@ from __future__ import annotations
 
 from math import sqrt
 
-from agentscaler.core.model.state import Utilization
+from agentscaler.core.model.capacity import Utilization
 from agentscaler.core.model.values import replace
 
 TARGET_UTILIZATION = 0.7

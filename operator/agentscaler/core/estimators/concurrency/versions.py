@@ -23,9 +23,10 @@ from __future__ import annotations
 
 from agentscaler.core.estimators.concurrency import cohorts
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, EXPLORATION_STEP
+from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.curve import Curve
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import Capacity, Curve
 from agentscaler.core.model.values import replace
 
 

@@ -25,8 +25,9 @@ from __future__ import annotations
 from math import ceil
 
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.load import Routing, Work
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import Routing, Sample, Work
+from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.values import replace
 
 EVIDENCE_WEIGHT = 0.05

@@ -12,14 +12,18 @@ The memory model. Start with `footprint`:
 
 What fits into a pod:
 
-- `fit` gives the most workers that fit, and `kills` caps them after OOM kills.
-- `crowding` gives the replicas instead, if the operator cannot limit the runs in a pod.
+- `fit` gives the most workers that fit, and `fit_without_line` does so until there is a memory line.
+- `kills` caps the workers after OOM kills.
+- `outliers` gives the runs that leave room for an occasional large one.
+- `crowding` gives the replicas instead, if the operator cannot limit the runs in a pod. It relies on `run_size`.
 - `nesting` gives the runs that a gate may start above its workers, when all its runs wait for other runs.
 - `usage` records the highest memory and CPU use, from which the command line recommends a pod size.
 
 Leaks. Start with `leak_detection`:
 
-- `climb` records how memory has risen, and `leak_shape` checks whether that looks like a leak.
+- `climb` records how memory has risen. `leak_evidence` finds a leak in that, with the checks of `leak_shape`.
 - `leak_detection` reports a leak until it is disproved. `ceiling` recognizes one that ends at a heap limit.
-- `leak` says how long a leaking pod may stay, and how many runs still fit into it.
+- `leak` says how soon a leaking pod has to be replaced.
+- `leak_kept_pod` lets one pod stay for longer, to show whether its growth ends.
+- `leak_recovery` returns the workers that a leak has cost.
 """

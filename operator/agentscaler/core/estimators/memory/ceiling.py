@@ -1,12 +1,16 @@
 """Has a leak ended at a heap limit, instead of having stopped?
 
-When the memory of a pod stops growing, `leak_detection` usually concludes that there was no leak. This module
-recognizes the exception.
+When the memory of a pod stops growing, `leak_detection` usually concludes that there was no leak. It then records that
+memory as the *plateau*. This module recognizes the exception.
 
 A runtime with a heap limit of its own, such as .NET or the JVM, is never OOMKilled. Its memory stops growing below the
 container's limit, and its allocations fail while its health check still responds. The memory at which that happens is
 the *memory ceiling*. It has nothing to do with the concurrency ceiling. So if memory stops growing and runs fail at the
 same time, the leak is confirmed, and the operator can replace later pods before they get that far.
+
+The history of the largest pod's memory is a list of *steps* (see `climb`). Each has the pod's lowest memory during a
+few minutes (`held_bytes`), and is 2.5 % of the limit above the previous one. `usable` is the container's limit, less
+the part of the agent's cache that cannot be freed.
 
 Invariant: failures that the provider may explain are no evidence of a memory ceiling.
 
@@ -17,23 +21,47 @@ before they reach 90 % of that, or 675 MiB.
 
 from __future__ import annotations
 
-from math import inf
-
 from agentscaler.core.estimators import provider
+from agentscaler.core.estimators.memory.climb import STEP_SHARE, SUSPECT_SHARE
+from agentscaler.core.estimators.memory.leak import NEAR_CEILING_SHARE
+from agentscaler.core.estimators.memory.leak_evidence import MIN_WINDOWS, RISE_SHARE, is_next_step_overdue
 from agentscaler.core.estimators.slo.misses import missed
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Objective
-from agentscaler.core.model.leak import Leak
+from agentscaler.core.model.leak import Floor, Leak
 from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.values import replace
 
-NEAR_SHARE = 0.9
-"""A pod should be gone at this share of the memory ceiling. Memory varies, and runs begin to fail just below it."""
 BROKEN_SHARE = 0.5
 """The share of one pod's runs that has to fail. A pod at its ceiling fails nearly all of its runs, but it may get fewer
 runs than the other pods."""
 
 
-def fails_like_a_broken_pod(ctx: DecisionContext) -> bool:
+def with_memory_ceiling(ctx: DecisionContext, leak: Leak | None, usable: float) -> Leak | None:
+    """Confirm a suspected leak, or bring back a disproved one, if the largest pod has stopped growing and runs fail."""
+    steps = ctx.state.climb.steps
+    # During a rollout, the largest pod and the failures may belong to the previous version.
+    if not steps or ctx.target.rolling_out:
+        return leak
+
+    pod_bytes = steps[-1].held_bytes
+    step_height = STEP_SHARE * usable
+    if leak is not None and 0 < leak.ceiling_bytes < pod_bytes - 2 * step_height:
+        # The pod has grown well beyond the supposed ceiling, so the failures had another cause.
+        leak = replace(leak, ceiling_bytes=0.0)
+
+    # A memory ceiling needs three things: a large pod, failing runs, and growth that has stopped.
+    is_large = pod_bytes >= SUSPECT_SHARE * usable
+    if not is_large or not _fails_like_a_broken_pod(ctx):
+        return leak
+    suspected = leak or _leak_before_plateau(ctx, steps, usable)
+    if suspected is None or not is_next_step_overdue(ctx, suspected, steps[-1], usable):
+        return leak
+    # A pod has reached any ceiling that is already known, so the heap limit cannot be lower than that.
+    return replace(suspected, ceiling_bytes=max(pod_bytes, suspected.ceiling_bytes), seen_at=ctx.now)
+
+
+def _fails_like_a_broken_pod(ctx: DecisionContext) -> bool:
     """Return whether as many runs fail as a pod at its ceiling would explain, while the provider is healthy."""
     if Objective.ERROR_RATE not in missed(ctx):
         return False
@@ -45,6 +73,21 @@ def fails_like_a_broken_pod(ctx: DecisionContext) -> bool:
     return ctx.amount(SignalName.ERROR_RATIO) >= error_ratio_of_one_broken_pod
 
 
-def max_bytes_below_ceiling(leak: Leak) -> float:
-    """Return the memory, without the cache, at which a pod is too close to the ceiling; infinite without one."""
-    return NEAR_SHARE * leak.ceiling_bytes if leak.ceiling_bytes else inf
+def _leak_before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], usable: float) -> Leak | None:
+    """Reconstruct the leak that a plateau has disproved, if the largest pod is at that plateau.
+
+    Runs can begin to fail long after the growth has ended, because a runtime first reuses the memory of its garbage.
+    """
+    last = steps[-1]
+    # The plateau is recorded a little above the memory at which growth stopped, so a pod near it counts as being there.
+    plateau_bytes = ctx.state.usage.plateau_bytes  # 0 if there is none
+    is_at_plateau = 0 < NEAR_CEILING_SHARE * plateau_bytes <= last.held_bytes
+    if not is_at_plateau:
+        return None
+
+    # The rate of the leak follows from how long the pod took to rise by a quarter of its usable memory.
+    rise = RISE_SHARE * usable
+    first = next((step for step in reversed(steps) if step.held_bytes <= last.held_bytes - rise), None)
+    # A restarted operator has not seen the climb, and assumes the fastest one. The next pod shows the real rate.
+    seconds = MIN_WINDOWS * ctx.policy.window_seconds if first is None else last.at - first.at
+    return Leak(rise / seconds, seconds, seen_at=ctx.now, image=ctx.target.image)

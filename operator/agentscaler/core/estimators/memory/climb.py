@@ -4,8 +4,9 @@ A leak shows in the history of a pod's memory. This module keeps that history in
 judges it.
 
 Time is divided into *windows*, of 2 minutes by default. The lowest memory during a window is its *floor*. The floor
-leaves out garbage and large runs, which come and go. A floor becomes a *step* if it is 2.5 % of the memory limit above
-the last step. Steps are removed when memory falls back below them. The remaining steps are the *climb*.
+leaves out garbage and large runs, which come and go. A floor becomes a *step* if it is one *step height*, 2.5 % of the
+memory limit, above the last step. Steps are removed when memory falls back below them. The remaining steps are the
+*climb*.
 
 A `Floor` describes one window: `held_bytes` is its lowest memory, `peak_bytes` its highest, and `runs` the mean runs of
 the busiest pod. If the agent reports a cache, its size is subtracted from all memory, so that it does not look like a
@@ -14,18 +15,17 @@ leak.
 Steps are spaced by memory and not by time, so a few dozen of them describe a climb of minutes or of weeks. They need
 only metrics that every decision reads anyway.
 
-Invariant: the steps rise, and no later floor has been more than half a step below any of them.
+Invariant: the steps rise, and no later floor has been more than half a step height below any of them.
 
-Example: the limit is 1,000 MiB, so a step is 25 MiB. Floors of 400, 410, 430 and 460 MiB give the steps 400, 430 and
-460. A following floor of 420 MiB removes the step at 460, and the step at 430 records that fall of 40 MiB.
+Example: the limit is 1,000 MiB, so the step height is 25 MiB. Floors of 400, 410, 430 and 460 MiB give the steps 400,
+430 and 460. A following floor of 420 MiB removes the step at 460, and the step at 430 records that fall of 40 MiB.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from agentscaler.core.estimators.memory.fit import min_cache_bytes
-from agentscaler.core.estimators.memory.footprint import cache_bytes
+from agentscaler.core.estimators.memory.footprint import cache_bytes, min_cache_bytes
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import NO_CLIMB, Climb, Floor, PodClimb
 from agentscaler.core.model.observation import Health, SignalName
@@ -47,7 +47,7 @@ def watch_climb(ctx: DecisionContext) -> Climb:
     """Add the current memory to the window in progress, and a complete window to the steps."""
     held_bytes = _largest_pod_bytes(ctx)
     runs = ctx.value(SignalName.IN_FLIGHT_MAX)
-    if runs is None:
+    if runs is None:  # The runs of the busiest pod are unknown. Those of all pods still show a rising load.
         runs = ctx.value(SignalName.IN_FLIGHT)
     if not ctx.target.memory_limit_bytes or held_bytes is None or runs is None:
         return ctx.state.climb
@@ -108,9 +108,10 @@ def _with_sample(
 
 
 def _steps_after(old_steps: tuple[Floor, ...], floor: Floor, limit_bytes: int) -> tuple[Floor, ...]:
-    """Remove the steps that a complete window has fallen below, and add its floor if it is a step higher."""
-    step_bytes = STEP_SHARE * limit_bytes
-    steps = tuple(step for step in old_steps if step.held_bytes <= floor.held_bytes + step_bytes / 2)
+    """Remove the steps that a complete window has fallen below, and add its floor if it is high enough."""
+    step_height = STEP_SHARE * limit_bytes
+    # A step survives a fall of half a step height, so that noise does not remove it.
+    steps = tuple(step for step in old_steps if step.held_bytes <= floor.held_bytes + step_height / 2)
 
     removed = old_steps[len(steps) :]
     if steps and removed:
@@ -120,7 +121,7 @@ def _steps_after(old_steps: tuple[Floor, ...], floor: Floor, limit_bytes: int) -
         largest_fall = max(this_fall, *(step.fall_bytes for step in (steps[-1], *removed)))
         steps = (*steps[:-1], replace(steps[-1], fall_bytes=largest_fall))
 
-    is_next_step = not steps or floor.held_bytes >= steps[-1].held_bytes + step_bytes
+    is_next_step = not steps or floor.held_bytes >= steps[-1].held_bytes + step_height
     # A floor above the limit cannot be a pod of this size. Leaving it out also bounds the number of steps.
     if is_next_step and floor.held_bytes <= limit_bytes:
         steps = (*steps, floor)

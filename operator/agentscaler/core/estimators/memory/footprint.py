@@ -5,16 +5,14 @@ least-squares fit through past scrapes:
 
     bytes of a pod without its cache = base + runs in flight * bytes per run
 
-The agent's cache is left out, because its size does not depend on the runs. This module reads the line, and
-`regression` updates it.
+The bytes per run are the *slope* of the line. The agent's cache is left out, because its size does not depend on the
+runs. This module reads the line, and `regression` updates it.
 
 Terms:
 
 - A *sample* is the mean runs per pod (x) and the mean bytes per pod (y) at one scrape.
 - The *moments* are the sums from which the line is computed. `n` is the number of samples, `x` and `y` are their sums,
   and `xx`, `xy` and `yy` are the sums of their products. Old samples lose their weight over about an hour.
-- The *slope* of the line is the bytes per run.
-- The *tail* is how far an occasional large run has put one pod above the line. The operator keeps a reserve for it.
 - Runs have *grown* if all pods are well above the line, for example because prompts got longer (see `growth`).
 - *Garbage* is memory that the agent no longer uses, and that its runtime has not collected yet.
 
@@ -31,8 +29,10 @@ from math import sqrt
 from typing import NamedTuple
 
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.memory import Footprint, Moments
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
-from agentscaler.core.model.state import RECENT_SECONDS, Footprint, Moments
+from agentscaler.core.model.policy import Mode
+from agentscaler.core.model.state import RECENT_SECONDS
 
 MIN_SAMPLES = 8.0
 """The samples that a line needs, about two minutes of scrapes. Fewer would give a line sooner, with more noise."""
@@ -41,9 +41,6 @@ MIN_SPREAD_RUNS = 0.4
 would determine the slope."""
 MIN_RUN_BYTES = 1024.0
 """The smallest slope, in bytes per run. A smaller one is noise, and the slope has to be positive to divide by it."""
-TAIL_HALF_LIFE_SECONDS = 6 * 3600.0
-"""The half-life of the tail. It is long because large runs are rare, and finite so that one old outlier does not keep
-extra pods forever. `kills` also lifts its cap on the workers after this time without another reduction."""
 GROWN_FACTOR = 1.25
 """Runs have grown if pods use this multiple of what the line predicts. Workers then shrink and pods are added before a
 pod exceeds its objective. A pod that is sized for an objective of 80 % would reach its limit at this factor."""
@@ -66,12 +63,19 @@ def fitted_line(footprint: Footprint) -> Line | None:
     if load_varies(moments):
         run_bytes = max(covariation(moments) / run_variation(moments), MIN_RUN_BYTES)
     else:
-        run_bytes = footprint.run_bytes
+        run_bytes = footprint.run_bytes  # the slope from the last time that the load varied, or 0
 
     if moments.n >= MIN_SAMPLES and run_bytes >= MIN_RUN_BYTES:
+        # The line passes through the mean of the samples. The base is what the runs leave of the mean memory.
         base_bytes = (moments.y - run_bytes * moments.x) / moments.n
         return Line(max(base_bytes, 0.0), run_bytes)
     return None
+
+
+def current_line(ctx: DecisionContext) -> Line | None:
+    """Return the memory line, with the current size of a run if runs have grown."""
+    line = fitted_line(ctx.state.footprint)
+    return None if line is None else Line(line.base, max(line.run, grown_run_bytes(ctx)))
 
 
 def load_varies(moments: Moments) -> bool:
@@ -87,32 +91,43 @@ def steepest_line(ctx: DecisionContext, line: Line) -> Line:
 
     - Noise. The slope is therefore raised by two standard errors.
     - Lag. A memory reading is older than the count of runs, so it partly belongs to other runs. The shorter the runs
-      are, the more that flattens the line. The slope is therefore multiplied by 1 + lag / run time.
+      are, the more that flattens the line. Without the lag, the slope would be 1 + lag / run time times as steep.
 
-    The lag does not change how widely memory varies. The standard deviation of the memory divided by that of the runs
-    is therefore an upper bound for the second correction.
+    Each reason gives a margin, and both are added to the slope.
 
     Example: the line is 490 MiB plus 40 MiB per run, and pods have 4 runs on average. If the corrections add 10 MiB per
     run, the result is 450 MiB plus 50 MiB per run. Both lines give 650 MiB for 4 runs.
     """
     moments = ctx.state.footprint.moments
+    # If runs have grown, `line` has their new size. The margins describe the samples, so they use the fitted slope.
     slope = ctx.state.footprint.run_bytes or line.run
 
-    # First, add two standard errors of the slope. Under a steady load the divisor would be near 0, so it has a minimum.
-    extra_slope = _noise_bytes(moments, slope) / sqrt(max(moments.n * MIN_SPREAD_RUNS**2, run_variation(moments)))
+    # Under a steady load the divisor would be near 0 and the margin huge, so the divisor has a minimum.
+    noise_margin = _noise_bytes(moments, slope) / sqrt(max(moments.n * MIN_SPREAD_RUNS**2, run_variation(moments)))
+    extra_slope = noise_margin + _lag_margin(ctx, slope, noise_margin)
 
-    # Then correct for the lag.
-    run_seconds = ctx.value(SignalName.SERVICE_TIME)
-    if run_seconds and load_varies(moments):
-        slope_without_lag = (slope + extra_slope) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
-        highest_possible_slope = sqrt(max(memory_variation(moments), 0.0) / run_variation(moments))
-        extra_slope += max(min(slope_without_lag, highest_possible_slope) - slope, 0.0)
-
+    # The base falls by what the extra slope adds at the mean runs per pod, so that both lines cross there.
     return Line(line.base - extra_slope * moments.x / moments.n, line.run + extra_slope)
 
 
+def _lag_margin(ctx: DecisionContext, slope: float, noise_margin: float) -> float:
+    """Return the bytes per run by which the lag of the memory readings may have lowered the slope; 0 if unknown."""
+    moments = ctx.state.footprint.moments
+    run_seconds = ctx.value(SignalName.SERVICE_TIME)
+    if not run_seconds or not load_varies(moments):
+        return 0.0
+    slope_without_lag = (slope + noise_margin) * (1.0 + MEMORY_LAG_SECONDS / run_seconds)
+    # For short runs, that correction is huge. But the lag does not change how widely memory varies, and runs cannot
+    # cause more than all of that variation. The ratio of the two standard deviations therefore bounds the slope.
+    highest_possible_slope = sqrt(max(memory_variation(moments), 0.0) / run_variation(moments))
+    return max(min(slope_without_lag, highest_possible_slope) - slope, 0.0)
+
+
 def garbage_bytes(ctx: DecisionContext, line: Line) -> float:
-    """Return how far a pod may be above the line merely because of garbage. It is 0 without a recent collection."""
+    """Return how far a pod may be above the line merely because of garbage. It is 0 without a recent collection.
+
+    Garbage cannot be measured. If memory was seen to fall as in a collection, all its scatter around the line counts.
+    """
     footprint = ctx.state.footprint
     collected_at = footprint.response.collected_at
     collects_garbage = collected_at and 0 <= ctx.now - collected_at < RECENT_SECONDS
@@ -120,11 +135,11 @@ def garbage_bytes(ctx: DecisionContext, line: Line) -> float:
 
 
 def _noise_bytes(moments: Moments, slope: float) -> float:
-    """Return how far the mean memory of the pods strays by chance from a line with this slope."""
+    """Return two standard deviations of the distance between the samples and a line with this slope."""
     squared_residuals = (
         memory_variation(moments) - 2.0 * slope * covariation(moments) + slope * slope * run_variation(moments)
     )
-    degrees_of_freedom = moments.n - 2.0
+    degrees_of_freedom = moments.n - 2.0  # The base and the slope were fitted to the same samples.
     return NOISE_SIGMAS * sqrt(max(0.0, squared_residuals) / degrees_of_freedom)
 
 
@@ -147,6 +162,17 @@ def cache_bytes(ctx: DecisionContext) -> float | None:
     """Return the size of the cache in the agent's container: 0 without one, and None if its size is unknown."""
     has_own_cache = not ctx.policy.cache.in_sidecar and SignalName.CACHE_BYTES in ctx.observation.signals
     return ctx.value(SignalName.CACHE_BYTES) if has_own_cache else 0.0
+
+
+def min_cache_bytes(ctx: DecisionContext) -> float:
+    """Return the cache memory that cannot be freed for runs: its minimum if it is tuned, else its current size."""
+    policy = ctx.policy.cache
+    if policy.in_sidecar:  # The gate's cache uses the memory of another container.
+        return 0.0
+    has_cache = SignalName.CACHE_BYTES in ctx.observation.signals
+    if has_cache and policy.mode is Mode.AUTO and policy.max_bytes:
+        return policy.max_bytes.min
+    return ctx.amount(SignalName.CACHE_BYTES)
 
 
 def grown_run_bytes(ctx: DecisionContext) -> float:

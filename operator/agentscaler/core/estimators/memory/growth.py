@@ -25,12 +25,14 @@ from agentscaler.core.estimators.memory.footprint import (
 )
 from agentscaler.core.estimators.memory.response import unresponsive_run_bytes
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.observation import RATE_SECONDS, SignalName
-from agentscaler.core.model.state import Sample
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.sample import Sample
 
 GROWN_HALF_LIFE_SECONDS = 20.0
 """The half-life of the larger size once the scrapes no longer show it. It does not end at once, because a scrape with
 few runs cannot disprove it. It ends soon, because it costs workers."""
+SUSPICION_SECONDS = 60.0
+"""How long a suspected growth is remembered while the pods have too few runs to check it. It is about four scrapes."""
 
 
 def watch_growth(ctx: DecisionContext) -> Sample | None:
@@ -44,6 +46,7 @@ def watch_growth(ctx: DecisionContext) -> Sample | None:
     if line is None:
         return None
 
+    # A pod above its memory objective may soon be OOMKilled. The measurement then counts at once, and in full.
     is_urgent = ctx.bytes_above_objective > 0
     measured_bytes = current_run_bytes(ctx, line)
     if not is_urgent:
@@ -54,10 +57,11 @@ def watch_growth(ctx: DecisionContext) -> Sample | None:
 
     previous = ctx.state.grown
     since = previous.at if previous else ctx.now
-    if run_bytes <= line.run:
-        # With less than one run per pod, a scrape cannot disprove the growth, so the suspicion stays for a minute.
+    has_grown = run_bytes > line.run
+    if not has_grown:
+        # With less than one run per pod, a scrape cannot disprove the growth, so the suspicion stays for a while.
         has_few_runs = ctx.amount(SignalName.IN_FLIGHT) < ctx.serving_pods
-        is_undecided = previous is not None and has_few_runs and ctx.now - since < RATE_SECONDS
+        is_undecided = previous is not None and has_few_runs and ctx.now - since < SUSPICION_SECONDS
         return Sample(since, 0.0) if is_undecided else None
 
     is_seen_again = ctx.scraped_at > since and round(ctx.now - since) >= ctx.policy.interval_seconds
@@ -74,6 +78,7 @@ def _correction_for_lull(ctx: DecisionContext) -> float:
     """
     running = ctx.amount(SignalName.IN_FLIGHT)
     work = ctx.work
+    # If runs are queued, the workers are full, so the runs in flight have not dipped.
     if not running or work is None or work.queued:
         return 1.0
     # `sustained_load` is the runs of all pods over the last few scrapes. No more than all workers can be running.
@@ -86,7 +91,9 @@ def current_run_bytes(ctx: DecisionContext, line: Line) -> float:
     pods = ctx.amount(SignalName.PODS_REPORTING)
     running = ctx.amount(SignalName.IN_FLIGHT)
     cache = cache_bytes(ctx)
-    if cache is None or not 1 <= pods <= running:
+    # The memory of nearly idle pods says little about the size of a run.
+    has_a_run_per_pod = 1 <= pods <= running
+    if cache is None or not has_a_run_per_pod:
         return line.run
     if not _all_pods_exceed_line(ctx, line, cache):
         return line.run
@@ -115,6 +122,7 @@ def _all_pods_exceed_line(ctx: DecisionContext, line: Line, cache: float) -> boo
     if not exceeds_line(pods, running, mean_bytes * pods):
         return False
 
+    # Leave out the largest pod, which is taken to be the busiest one too. If it is unknown, leave out an average pod.
     other_pods = pods - 1
     other_runs = running - (ctx.value(SignalName.IN_FLIGHT_MAX) or running / pods)
     other_bytes = mean_bytes * pods - (ctx.value(SignalName.MEMORY_MAX_BYTES) or mean_bytes)

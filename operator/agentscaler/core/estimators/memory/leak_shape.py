@@ -44,13 +44,13 @@ MAX_FALL_SHARE = 0.25
 MIN_PEAK_RISE_SHARE = 0.25
 """The peaks of a leak's second half exceed those of the first by at least this share of the climb. A steady leak gives
 about one half."""
-CERTAIN_SHARE = 0.85
+NEARLY_FULL_SHARE = 0.85
 """Above this share of the usable memory, growth is a leak even if it slows down. Too little is left to wait for its
 end."""
 RELIEVED_SHARE = 0.7
-"""This share replaces `CERTAIN_SHARE` for a pod that now has clearly fewer runs, which is called *relieved*. The
-operator moves runs away from full pods. The memory that this frees hides a part of the leak, which then seems to slow
-down."""
+"""This share replaces `NEARLY_FULL_SHARE` for a pod that now has clearly fewer runs, which is called *relieved*.
+The operator moves runs away from full pods. The memory that this frees hides a part of the leak, which then seems to
+slow down."""
 RELIEVED_RUNS_SHARE = 0.65
 """A pod has been relieved if its runs have fallen below this share of those at the start of the climb."""
 
@@ -63,8 +63,10 @@ def looks_like_leak(steps: tuple[Floor, ...], usable_bytes: float) -> bool:
     if _load_may_explain(first, last, rise) or _has_jump(steps, rise) or _has_large_fall(steps, rise):
         return False
 
+    # Two checks wait for stronger evidence: those of the peaks and of a slowing pace. A nearly full pod has no time
+    # left for that, so they do not apply to it.
     is_relieved = max(last.runs, 1.0) < RELIEVED_RUNS_SHARE * first.runs
-    is_nearly_full = last.held_bytes >= (RELIEVED_SHARE if is_relieved else CERTAIN_SHARE) * usable_bytes
+    is_nearly_full = last.held_bytes >= (RELIEVED_SHARE if is_relieved else NEARLY_FULL_SHARE) * usable_bytes
     if not is_nearly_full and _has_flat_peaks(steps, rise):
         return False
 
@@ -81,8 +83,10 @@ def _load_may_explain(first: Floor, last: Floor, rise: float) -> bool:
     they use all memory. For example, a pod had 400 MiB with 10 runs, and now has 15 runs. The added runs could explain
     200 MiB, so a rise of less than 400 MiB is no evidence of a leak.
     """
+    # Fewer runs than one count as one. From a nearly idle pod, any load would otherwise be a huge growth.
     run_growth = max(last.runs, 1.0) / max(first.runs, 1.0)
-    return first.held_bytes * (run_growth - 1.0) > rise / 2
+    explainable_bytes = first.held_bytes * (run_growth - 1.0)
+    return explainable_bytes > rise / 2
 
 
 def _has_jump(steps: tuple[Floor, ...], rise: float) -> bool:

@@ -17,8 +17,7 @@ Example: a pod has a limit of 1 GiB, and the memory line is 490 MiB plus 80 MiB 
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.memory.fit import min_cache_bytes
-from agentscaler.core.estimators.memory.footprint import fitted_line, grown_run_bytes
+from agentscaler.core.estimators.memory.footprint import current_line, min_cache_bytes
 from agentscaler.core.model.context import DecisionContext
 
 MAX_EXTRA_RUNS = 4
@@ -33,7 +32,9 @@ def extra_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     if not workers:
         return None
     max_runs = _max_runs_in_pod(ctx, workers)
-    return max(int(max_runs - workers), 0) if max_runs < workers + MAX_EXTRA_RUNS else None
+    if max_runs >= workers + MAX_EXTRA_RUNS:
+        return None
+    return max(int(max_runs - workers), 0)
 
 
 def _max_runs_in_pod(ctx: DecisionContext, workers: int) -> float:
@@ -41,16 +42,18 @@ def _max_runs_in_pod(ctx: DecisionContext, workers: int) -> float:
     # Start from the cap that OOM kills have caused. Without kills, it is 1,000.
     max_runs = ctx.state.pod_limit.max_workers
 
-    accepted = ctx.state.capacity.accepted
-    if accepted is not None:  # The agent would refuse more, and the nested run would fail.
-        max_runs = min(max_runs, accepted.value)
+    # If the agent has been seen to refuse runs above some number, a nested run above that number would fail.
+    refusal = ctx.state.capacity.accepted
+    if refusal is not None:
+        most_accepted_runs = refusal.value
+        max_runs = min(max_runs, most_accepted_runs)
 
-    line = fitted_line(ctx.state.footprint)
+    line = current_line(ctx)
     limit = ctx.target.memory_limit_bytes
     if line is not None and limit is not None:
         bytes_for_runs = limit - line.base - min_cache_bytes(ctx)
-        run_bytes = max(line.run, grown_run_bytes(ctx))
-        return min(max_runs, bytes_for_runs / run_bytes)
-    if ctx.bytes_above_objective > 0:  # The size of a run is unknown, and little memory is left.
+        return min(max_runs, bytes_for_runs / line.run)
+    if ctx.bytes_above_objective > 0:
+        # The size of a run is unknown, and little memory is left. One extra run is the least that can end a deadlock.
         return min(max_runs, workers + 1)
     return max_runs

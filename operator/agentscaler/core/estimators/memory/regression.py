@@ -7,15 +7,15 @@ Each scrape gives one *sample*: the mean runs per pod (x), and the mean memory p
 The samples are not stored, only their sums, the *moments*: `n` is the number of samples, `x` and `y` are their sums,
 and `xx`, `xy` and `yy` are the sums of their products. Old samples lose their weight over about an hour.
 
-The largest pod also updates the *tail* (`excess_bytes`), which is the most that a pod has recently been above the line.
-The operator keeps a reserve of that size for an occasional large run.
+The largest pod also updates the *excess*, which is the most that a pod has recently been above the line. `outliers`
+derives from it a reserve for an occasional large run.
 
 Invariant: a scrape with an unknown value changes nothing. In particular, a cache of unknown size is never charged to
 the runs.
 
 Example: the line is 490 MiB plus 40 MiB per run. Four pods have 20 runs and use 690 MiB on average, so the sample of 5
 runs and 690 MiB lies on the line. The busiest pod has 6 runs, which explain 730 MiB, but the largest pod uses 830 MiB.
-The tail becomes 100 MiB, unless it was larger already.
+The excess becomes 100 MiB, unless it was larger already.
 """
 
 from __future__ import annotations
@@ -23,8 +23,6 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agentscaler.core.estimators.memory.footprint import (
-    GROWN_FACTOR,
-    TAIL_HALF_LIFE_SECONDS,
     Line,
     cache_bytes,
     fitted_line,
@@ -33,14 +31,21 @@ from agentscaler.core.estimators.memory.footprint import (
 from agentscaler.core.estimators.memory.growth import current_run_bytes
 from agentscaler.core.estimators.memory.response import unresponsive_run_bytes, update_response
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.memory import Footprint, Moments
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LONG_TERM_SECONDS, Footprint, Moments
+from agentscaler.core.model.state import LONG_TERM_SECONDS
 from agentscaler.core.model.values import replace
 
 DRIFT_SAMPLES = 16.0
 """When `_rotated_toward` changes the slope, one scrape counts as this many samples. The size of a run thus changes
 sooner than the base. Otherwise runs that grow slowly would flatten the line, and the next burst would cause OOM
 kills."""
+MAX_RATIO = 1.25
+"""In `_rotated_toward`, measured memory counts as at most this factor above or below the line. One scrape therefore
+cannot move the line far. `growth` handles a larger and sudden rise."""
+EXCESS_HALF_LIFE_SECONDS = 6 * 3600.0
+"""The half-life of the excess. It is long because large runs are rare, and finite so that one old outlier does not keep
+extra pods forever."""
 
 
 class _Scrape(NamedTuple):
@@ -58,6 +63,7 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
     scrape = _read_scrape(ctx)
     if scrape is None:
         return footprint
+    # Plain regression is misled only if the workers fall as runs grow. That cannot happen to pods without a limit.
     if ctx.has_worker_limit:
         footprint = _rotated_toward(ctx, scrape)
     # A pass is one decision. For an unused service, the operator skips passes, and this scrape stands for all of them.
@@ -68,18 +74,18 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
 
 
 def _after_one_pass(ctx: DecisionContext, footprint: Footprint, scrape: _Scrape) -> Footprint:
-    """Add the scrape to the line and to the tail, for one of the passes that it stands for."""
+    """Add the scrape to the line and to the excess, for one of the passes that it stands for."""
     seconds = ctx.elapsed / ctx.passes
     old_weight = 0.5 ** (seconds / LONG_TERM_SECONDS)
     moments = _with_sample(footprint.moments, old_weight, scrape.mean_runs, scrape.mean_bytes)
     line = fitted_line(replace(footprint, moments=moments))
 
-    faded_tail_bytes = footprint.excess_bytes * 0.5 ** (seconds / TAIL_HALF_LIFE_SECONDS)
+    faded_excess_bytes = footprint.excess_bytes * 0.5 ** (seconds / EXCESS_HALF_LIFE_SECONDS)
     return replace(
         footprint,
         moments=moments,
         run_bytes=line.run if line else 0.0,
-        excess_bytes=max(faded_tail_bytes, _bytes_above_line(ctx, scrape, line) if line else 0.0),
+        excess_bytes=max(faded_excess_bytes, _bytes_above_line(ctx, scrape, line) if line else 0.0),
     )
 
 
@@ -136,20 +142,19 @@ def _rotated_toward(ctx: DecisionContext, scrape: _Scrape) -> Footprint:
     moments = footprint.moments
     line = fitted_line(footprint)
     runs = scrape.mean_runs
-    if line is None or runs < 1:
+    if line is None or runs < 1:  # The memory of nearly idle pods says little about the size of a run.
         return footprint
 
-    # The ratio of measured to predicted memory is bounded, so that one scrape cannot move the line far.
     predicted_bytes = line.base + line.run * runs
-    ratio = min(max(scrape.mean_bytes / predicted_bytes, 1.0 / GROWN_FACTOR), GROWN_FACTOR)
+    ratio = min(max(scrape.mean_bytes / predicted_bytes, 1.0 / MAX_RATIO), MAX_RATIO)
     # The bytes that each run would have to add for the line to explain that ratio. Memory that may only await garbage
     # collection is not charged to the runs.
     missing_run_bytes = (ratio - 1.0) * (line.base / runs + line.run) - garbage_bytes(ctx, line) / runs
 
-    # The budget is the memory objective in bytes. `unresponsive_run_bytes` is None unless memory has been seen to stay
-    # the same when runs start and end.
-    budget = ctx.memory_budget_bytes
-    is_urgent = missing_run_bytes > 0 and bool(budget and scrape.mean_bytes > budget)
+    objective_bytes = ctx.memory_budget_bytes
+    is_urgent = missing_run_bytes > 0 and bool(objective_bytes and scrape.mean_bytes > objective_bytes)
+    # `unresponsive_run_bytes` is None unless memory has been seen to stay the same when runs start and end. In that
+    # case the runs are not to blame.
     if is_urgent and unresponsive_run_bytes(ctx, line.run + missing_run_bytes) is None:
         # Pods exceed the objective and workers are about to shrink, so the slope takes the whole difference at once. If
         # the old samples have a negative slope, that would cancel a part of the increase. `xy` is therefore first

@@ -19,10 +19,10 @@ from __future__ import annotations
 
 from math import sqrt
 
-from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES, TAIL_HALF_LIFE_SECONDS
+from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
 from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.memory import MemoryResponse
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
-from agentscaler.core.model.state import MemoryResponse
 
 MIN_CHANGES = 3.0
 """The number of changes between scrapes that a conclusion needs, so that one coincidence gives none."""
@@ -37,6 +37,9 @@ become larger, and what was seen of the smaller runs then no longer applies."""
 COLLECTED_SHARE = 0.15
 """Memory that falls by this share between two samples, although the runs did not fall, was garbage. Smaller falls are
 treated as noise."""
+PEAK_RUNS_HALF_LIFE_SECONDS = 6 * 3600.0
+"""The half-life of the most runs that a pod has held. `fit` returns workers up to that peak if memory does not follow
+the runs, so the peak has to outlast a long time with few workers."""
 
 
 def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> MemoryResponse:
@@ -49,12 +52,12 @@ def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> Mem
     old = ctx.state.footprint.response
     sampled_at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
     sample = (sampled_at, runs, held_bytes)
-    previous_sample = old.last or sample
+    previous_sample = old.last or sample  # The first sample is compared with itself, and so adds no change.
     previous_at, previous_runs, previous_bytes = previous_sample
     run_change = runs - previous_runs
     byte_change = held_bytes - previous_bytes
 
-    samples = old.samples
+    change_count = old.samples
     run_squares = old.run_squares
     byte_squares = old.byte_squares
     # Only a new memory reading adds a change. Two decisions in a row can see the same reading.
@@ -66,10 +69,11 @@ def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> Mem
         # unused.
         fading_seconds = min(seconds, ctx.passes * RATE_SECONDS)
         old_weight = 0.5 ** (fading_seconds / HALF_LIFE_SECONDS + risen_share / HALF_LIFE_RISE)
-        samples = old_weight * samples + ctx.sample_weight(old_weight)
+        change_count = old_weight * change_count + ctx.sample_weight(old_weight)
         byte_squares = old_weight * byte_squares + byte_change * byte_change
         run_squares = old_weight * run_squares + run_change * run_change
-        if ctx.observation.signal(SignalName.IN_FLIGHT).derived:
+        has_gauge = not ctx.observation.signal(SignalName.IN_FLIGHT).derived
+        if not has_gauge:
             # Without a gauge, the runs in flight are computed from the rate of completed runs. That value is smooth,
             # although the real runs varied at random and moved the memory. Add an estimate of that variation. It is
             # larger the more runs there are, and the more of them have ended between the two readings.
@@ -77,19 +81,21 @@ def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> Mem
 
     collected_garbage = run_change >= 0 and -byte_change > COLLECTED_SHARE * previous_bytes
     return MemoryResponse(
-        samples=samples,
+        samples=change_count,
         run_squares=run_squares,
         byte_squares=byte_squares,
         # If the memory sample is the same as before, it stays paired with the runs that it was first seen with.
         last=previous_sample if sampled_at == previous_at else sample,
-        peak_runs=max(old.peak_runs * 0.5 ** (ctx.elapsed / TAIL_HALF_LIFE_SECONDS), runs),
+        peak_runs=max(old.peak_runs * 0.5 ** (ctx.elapsed / PEAK_RUNS_HALF_LIFE_SECONDS), runs),
         collected_at=ctx.now if collected_garbage else old.collected_at,
     )
 
 
 def moved_bytes_per_run(response: MemoryResponse) -> float | None:
     """Return how far memory has recently moved between scrapes for each run; None if the runs have hardly changed."""
-    if response.samples >= MIN_CHANGES and response.run_squares >= 1.0:
+    has_enough_changes = response.samples >= MIN_CHANGES
+    have_runs_changed = response.run_squares >= 1.0  # That is a recent change by at least one run.
+    if has_enough_changes and have_runs_changed:
         return sqrt(response.byte_squares / response.run_squares)
     return None
 
@@ -101,5 +107,15 @@ def unresponsive_run_bytes(ctx: DecisionContext, expected_bytes: float) -> float
     """
     moved_bytes = moved_bytes_per_run(ctx.state.footprint.response)
     if moved_bytes is not None and moved_bytes < UNRESPONSIVE_SHARE * expected_bytes:
-        return max(moved_bytes, MIN_RUN_BYTES)
+        return max(moved_bytes, MIN_RUN_BYTES)  # Callers divide by the result.
     return None
+
+
+def run_bytes_despite_leak(ctx: DecisionContext) -> float:
+    """Return the size of a run in pods that leak, or 0 if it is unknown.
+
+    A leak distorts the memory line, but hardly shows from one scrape to the next. The line is therefore only used if
+    the runs have not changed enough to show their size.
+    """
+    footprint = ctx.state.footprint
+    return moved_bytes_per_run(footprint.response) or footprint.run_bytes or 0.0

@@ -32,7 +32,7 @@ PEAK_HALF_LIFE_SECONDS = 14 * 86_400.0
 """The half-life of the peaks. A quiet weekend lowers them by only a tenth, so they cover a weekly cycle."""
 CPU_SMOOTHING_SECONDS = 300.0
 """CPU use is averaged over about this time, so that a pod's startup does not set its request."""
-GROWTH_STEP = 1.1
+PEAK_GROWTH_FACTOR = 1.1
 """Memory counts as growing whenever its peak has risen by this factor. Smaller new records also occur by chance."""
 FLOOR_SECONDS = 1200.0
 """The length of a period whose lowest memory is recorded as its *floor*. The floor leaves out garbage and large runs,
@@ -40,10 +40,10 @@ which come and go within such a period."""
 TREND_FLOORS = 3
 """The number of successive floors that are compared for a trend. Together they span an hour, which is also how long
 pods have to be measured before there is a recommendation."""
-FLOOR_STEP = 1.002
+FLOOR_GROWTH_FACTOR = 1.002
 """The factor by which each of these floors has to exceed the one before. It is tiny, so that a slow leak shows. For
-example, a leak of 10 MiB per hour in a pod of 1,000 MiB needs ten hours to raise the peak by `GROWTH_STEP`, but it
-raises each floor by 0.3 %."""
+example, a leak of 10 MiB per hour in a pod of 1,000 MiB needs ten hours to raise the peak by `PEAK_GROWTH_FACTOR`, but
+it raises each floor by 0.3 %."""
 
 
 def trends_upward(usage: Usage) -> bool:
@@ -52,7 +52,7 @@ def trends_upward(usage: Usage) -> bool:
     complete_floors = usage.floors_bytes[:-1]
     if len(complete_floors) != TREND_FLOORS:
         return False
-    return all(later >= FLOOR_STEP * earlier for earlier, later in pairwise(complete_floors))
+    return all(later >= FLOOR_GROWTH_FACTOR * earlier for earlier, later in pairwise(complete_floors))
 
 
 def learn_usage(ctx: DecisionContext) -> Usage:
@@ -65,9 +65,11 @@ def learn_usage(ctx: DecisionContext) -> Usage:
 
     decay = 0.5 ** (ctx.elapsed / PEAK_HALF_LIFE_SECONDS)
     peak_bytes = max(old.peak_bytes * decay, largest_bytes)
-    # `grown_bytes` is the peak when it last rose by `GROWTH_STEP`. `grown_seconds` is the value of `seconds`, the total
-    # measured time, at that moment. The recommendation reads from it for how long memory has not grown.
-    has_grown = peak_bytes >= GROWTH_STEP * old.grown_bytes
+    # `grown_bytes` is the peak when it last rose by `PEAK_GROWTH_FACTOR`. `grown_seconds` is the value of `seconds`,
+    # the total measured time, at that moment. The recommendation reads from it for how long memory has not grown.
+    has_grown = peak_bytes >= PEAK_GROWTH_FACTOR * old.grown_bytes
+    # `grown_bytes` follows a decaying peak down. Otherwise growth from that lower peak would go unnoticed.
+    grown_bytes = peak_bytes if has_grown else min(old.grown_bytes, peak_bytes)
     cores = _smoothed_cores_per_pod(ctx, old)
     # A leak is proven once its growth is taken never to end. An earlier plateau is then forgotten.
     has_proven_leak = ctx.state.leak is not None and ctx.state.leak.is_proven
@@ -79,7 +81,7 @@ def learn_usage(ctx: DecisionContext) -> Usage:
         cores=cores,
         peak_cores=max(old.peak_cores * decay, cores),
         killed_bytes=_limit_at_last_kill(ctx, old),
-        grown_bytes=peak_bytes if has_grown else min(old.grown_bytes, peak_bytes),
+        grown_bytes=grown_bytes,
         grown_seconds=old.seconds if has_grown else old.grown_seconds,
         floors_bytes=_updated_floors(ctx, old, largest_bytes),
         plateau_bytes=0.0 if has_proven_leak else max(old.plateau_bytes, plateau_bytes(ctx)),
@@ -91,8 +93,9 @@ def _without_measurement(ctx: DecisionContext, old: Usage, largest_bytes: float)
     # A kill counts without metrics too, because a pod that is killed at startup is never scraped.
     killed_bytes = _limit_at_last_kill(ctx, old)
     # During a rollout, the largest pod may still run the old image, and must not set the peak of the new one. If the
-    # image already has measured time (`old.seconds`), the rollout has not changed the image, so every pod counts.
-    peak_bytes = max(old.peak_bytes, largest_bytes) if old.seconds else old.peak_bytes
+    # image has already been measured, the rollout has not changed the image, so every pod counts.
+    was_image_measured = bool(old.seconds)
+    peak_bytes = max(old.peak_bytes, largest_bytes) if was_image_measured else old.peak_bytes
     if killed_bytes == old.killed_bytes and peak_bytes == old.peak_bytes:
         return old
     return replace(old, killed_bytes=killed_bytes, peak_bytes=peak_bytes)

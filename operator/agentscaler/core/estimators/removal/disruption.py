@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from agentscaler.core.estimators.removal.drain import has_background_work, outlasting_share
+from agentscaler.core.estimators.removal.outlasting import has_background_work, outlasting_share
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.target import PodLoad
 

@@ -14,6 +14,7 @@ Example: 5 pods have 45 runs, and a fifth of them would outlast the grace period
 Terms:
 
 - The *outlasting share* is the share of the runs in flight that would still be running after the grace period.
+  `outlasting` estimates it.
 - Pods have *only a gauge* if they export their runs in flight, but nothing about completed runs.
 - A *session* is the state of a client that lives in one pod between requests. It is lost with the pod.
 - *Background work* continues after a response, or has no request at all.
@@ -21,10 +22,13 @@ Terms:
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from math import ceil, exp, sqrt
+from math import ceil, sqrt
 
-from agentscaler.core.estimators.demand import queue
+from agentscaler.core.estimators.removal.outlasting import (
+    has_background_work,
+    outlasting_share,
+    reports_no_completed_runs,
+)
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.state import LONG_TERM_SECONDS
@@ -33,11 +37,13 @@ from agentscaler.core.model.values import last_result
 
 CUT_SHARE = 0.0004
 """The share of all runs that scale-in may cut: a 25th of the error budget of a 99 % SLO."""
+
 MAX_DRAIN_SECONDS = 12 * 3600.0
 """The time in which the budget earns at least one run, or the cost of a whole pod if no run ever ends.
 
 Without this minimum, a service with few completed runs would earn too little ever to remove a pod.
 """
+
 MAX_SAVED_REMOVALS = 1.5
 """The budget can save up the cost of this many pods, or what it earns in an hour if that is more.
 
@@ -73,98 +79,6 @@ def _pods_per_run(ctx: DecisionContext) -> float:
         return 1.0
     passed_share = min(ctx.amount(SignalName.SHARED_RUN_RATE) / completion_rate, 1.0)
     return 1.0 + passed_share
-
-
-def outlasting_share(ctx: DecisionContext) -> float:
-    """Return the share of the runs in flight that would outlast the grace period; 1 if nothing is known about them."""
-    if _reports_no_completed_runs(ctx):
-        # No duration is known, so only the user can say that the runs end in time (`spec.jobs.finishOnSigterm`).
-        return 0.0 if queue.finishes_jobs(ctx) else 1.0
-
-    work = ctx.work
-    if work is not None and work.running:
-        return max(_share_by_duration(ctx), _share_by_throughput(ctx, work.running), 0.0)
-    return max(_share_by_duration(ctx), 0.0) if ctx.value(SignalName.SERVICE_TIME) else 1.0
-
-
-def is_share_measured(ctx: DecisionContext) -> bool:
-    """Return whether `outlasting_share` comes from measured run durations.
-
-    Otherwise the share is a cautious substitute, which may be far too high.
-    """
-    return bool(ctx.value(SignalName.SERVICE_TIME)) and _share_by_duration(ctx) >= outlasting_share(ctx)
-
-
-def _reports_no_completed_runs(ctx: DecisionContext) -> bool:
-    """Return whether the pods export their runs in flight, but no count or duration of completed runs."""
-    return ctx.has_only_gauge and not ctx.value(SignalName.SERVICE_TIME)
-
-
-def _share_by_duration(ctx: DecisionContext) -> float:
-    """Estimate the outlasting share from the durations of completed runs.
-
-    A removal can come at any moment of a run. The run survives only if that moment is within one grace period of its
-    end. Of a run's whole duration, min(duration, grace) seconds are therefore safe. Over all runs, the safe share is
-    mean(min(duration, grace)) / mean(duration), and the outlasting share is the rest.
-
-    For example, the grace period is 30 s. Half of the runs take 10 s, and half take 90 s. The safe share is mean(10,
-    30) / mean(10, 90) = 0.4, so 60 % of the runs in flight would be cut.
-    """
-    mean_seconds = ctx.value(SignalName.SERVICE_TIME)
-    if not mean_seconds:
-        return 0.0
-    return 1.0 - _mean_seconds_within_grace(ctx, mean_seconds) / mean_seconds
-
-
-def _mean_seconds_within_grace(ctx: DecisionContext, mean_seconds: float) -> float:
-    """Return the mean of min(duration, grace period) over the completed runs.
-
-    Plot the share of the runs that are still running against their age. This *survival curve* falls from 1 to 0, and
-    the result is the area under it from 0 to the grace period. The histogram of run durations gives points of the
-    curve: each bucket is a pair of an upper bound and the share of the runs that have ended by then. Straight lines
-    connect the points, so each bucket adds a trapezoid.
-
-    For example, half of the runs end within 10 s, all end within 50 s, and the grace period is 30 s. From 0 to 10 s,
-    the curve falls from 1 to 0.5, which is an area of 7.5 s. From 10 to 30 s, it falls to 0.25, which adds another 7.5
-    s. The result is 15 s.
-    """
-    buckets = ctx.observation.service_buckets
-    grace_seconds = ctx.target.grace_seconds
-    if len(buckets) < 2 or buckets[-1][1] <= 0:  # Without a histogram, assume exponential durations.
-        return mean_seconds * (1.0 - exp(-grace_seconds / mean_seconds))
-
-    area = 0.0
-    lower_bound = 0.0
-    ended_at_lower = 0.0
-    for upper_bound, ended_at_upper in buckets:
-        if upper_bound > grace_seconds:
-            # The grace period ends within this bucket, so only the first part of the bucket counts. If the upper bound
-            # is infinite, `ending_within_width` is 0, and the curve stays flat.
-            width = grace_seconds - lower_bound
-            ending_within_width = (ended_at_upper - ended_at_lower) * width / (upper_bound - lower_bound)
-            return area + width * (1.0 - ended_at_lower - ending_within_width / 2)
-        # The whole bucket lies within the grace period.
-        area += (upper_bound - lower_bound) * (1.0 - (ended_at_lower + ended_at_upper) / 2)
-        lower_bound = upper_bound
-        ended_at_lower = ended_at_upper
-    # All buckets end within the grace period. Any runs beyond the last bucket count as lasting until its end.
-    return area + (grace_seconds - lower_bound) * (1.0 - ended_at_lower)
-
-
-def _share_by_throughput(ctx: DecisionContext, running: float) -> float:
-    """Estimate the outlasting share from how many runs complete within one grace period. It is negative for short runs.
-
-    The durations cover only the runs that have ended in the last ten minutes. If some runs stay open for hours, those
-    that have ended may all be short ones, and `_share_by_duration` is far too low.
-
-    For example, 100 runs are in flight, and 0.1 runs end per second. In a grace period of 30 s, only 3 runs end, so 97
-    % would be cut.
-    """
-    completion_rate = ctx.value(SignalName.REQUEST_RATE_600)
-    if completion_rate is None:
-        return 0.0
-    completed_within_grace = completion_rate * ctx.target.grace_seconds
-    return 1.0 - completed_within_grace / running
 
 
 # Pods that cost nothing
@@ -231,15 +145,6 @@ def drainable_pods(ctx: DecisionContext, removal: Removal) -> int:
     return len(removal.pods)
 
 
-def has_background_work(ctx: DecisionContext, pods: Iterable[PodLoad]) -> bool:
-    """Return whether the pods have background work, whose duration is not measured.
-
-    `PodLoad.runs` includes such work, and the signal of the runs in flight does not. A difference of at least one run
-    therefore shows it.
-    """
-    return sum(pod.runs for pod in pods) >= ctx.amount(SignalName.IN_FLIGHT) + 1
-
-
 # The budget
 
 
@@ -257,7 +162,7 @@ def cut_budget_after(ctx: DecisionContext, removed_pods: int) -> float:
 
 def _min_income_per_second(ctx: DecisionContext, cost_per_pod: float) -> float:
     """Return the tokens that the budget gains per second even if few runs complete."""
-    if _reports_no_completed_runs(ctx):
+    if reports_no_completed_runs(ctx):
         # A gauge does not show whether runs end. The runs may all be healthy, so none may be cut.
         return 0.0
     # If some runs end, the agent works, and its long runs are probably wanted. Only one of them may then be cut in

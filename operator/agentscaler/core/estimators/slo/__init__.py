@@ -6,7 +6,10 @@ a period in which the measured value is above that target. Start with these two 
 - `misses` tracks when each miss begins and ends.
 - `experiment` adds pods during a miss of the latency or error objective, and keeps them only if they help.
 
-They rely on the following ones:
+The experiment has three further modules. `experiment_learning` runs it in each decision, `experiment_steps` changes the
+pods, and `experiment_verdicts` judges each change.
+
+All of these rely on the following ones:
 
 - `measurement` reads the value of each objective, and averages it over time.
 - `means` gives the rate of runs, the run time and the load with little noise.
@@ -19,4 +22,5 @@ They rely on the following ones:
 - `pauses` spaces out repeated tests.
 
 Two modules keep long-term counts: `lateness` of the runs that waited too long, and `error_budget` of those that failed.
+`failing_runs` keeps the pods of a service whose runs have begun to fail.
 """

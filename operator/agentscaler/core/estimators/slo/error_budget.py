@@ -18,7 +18,9 @@ from math import exp
 
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.state import LONG_TERM_SECONDS, RECENT_SECONDS, Ended, Sample
+from agentscaler.core.model.run_counts import Ended
+from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.state import LONG_TERM_SECONDS, RECENT_SECONDS
 
 MAX_COUNTED_INTERVALS = 2.0
 """The longest time that one update counts, in decision intervals.
@@ -33,7 +35,7 @@ def budget_burns(ctx: DecisionContext) -> bool:
     if allowed_share is None or ctx.amount(SignalName.ERROR_RATIO) <= allowed_share:
         return False
     last_hour = ctx.state.ended
-    has_no_history = last_hour.runs == 0
+    has_no_history = last_hour.runs == 0  # The metrics window then decides alone.
     return last_hour.failed > allowed_share * last_hour.runs or has_no_history
 
 
@@ -68,9 +70,10 @@ def _run_time_before_bottleneck(ctx: DecisionContext) -> Sample | None:
     later, they look slow only next to the remembered 10 s.
     """
     backlog = ctx.state.backlog
-    # `backlog.workers` is set while the operator limits the runs of all pods together to relieve a bottleneck, and just
-    # after that limit has ended.
+    # The operator relieves a bottleneck with a limit on the runs of all pods together. `backlog.workers` is set while
+    # that limit applies, and just after it has ended.
     if backlog is not None and backlog.workers:
+        # The current time is stored with the mean, so the 15 minutes begin when the bottleneck ends.
         return Sample(ctx.now, backlog.usual_seconds) if backlog.usual_seconds else None
     remembered = ctx.state.ended.usual_seconds
     if remembered is not None and 0 <= ctx.now - remembered.at < RECENT_SECONDS:

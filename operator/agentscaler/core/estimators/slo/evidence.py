@@ -140,9 +140,9 @@ def is_untested(experiment: Experiment, miss: Measurement) -> bool:
 def is_same_as_tested(experiment: Experiment, miss: Measurement) -> bool:
     """Return whether a miss is about as large as one for which pods were tried before.
 
-    For example, a service always fails 5 % of its runs, and pods have not cured that. An incident raises the rate to 30
-    %, so the experiment adds pods again. When the incident ends, the rate returns to 5 %. The miss has shrunk, but not
-    because of the pods, so the experiment must not add another step.
+    For example, a service always fails 5 % of its runs, and pods have not cured that. An incident raises the rate to
+    30 %, so the experiment adds pods again. When the incident ends, the rate returns to 5 %. The miss has shrunk, but
+    not because of the pods, so the experiment must not add another step.
     """
     tested = measurement_for(experiment.tested, miss.objective)
     return tested is not None and not is_clearly_worse(miss, tested) and not is_clearly_worse(tested, miss)
@@ -150,8 +150,8 @@ def is_same_as_tested(experiment: Experiment, miss: Measurement) -> bool:
 
 def is_near_target(ctx: DecisionContext, experiment: Experiment, miss: Measurement) -> bool:
     """Return whether the service has pods that the experiment has added, and the remaining miss is small."""
-    holds_pods = experiment.pods_per_rate > 0
-    return holds_pods and miss.value < NEAR_TARGET_FACTOR[miss.objective] * targets(ctx)[miss.objective]
+    has_added_pods = experiment.pods_per_rate > 0
+    return has_added_pods and miss.value < NEAR_TARGET_FACTOR[miss.objective] * targets(ctx)[miss.objective]
 
 
 def worst_per_objective(measurements: Iterable[Measurement]) -> tuple[Measurement, ...]:

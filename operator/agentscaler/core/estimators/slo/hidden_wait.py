@@ -60,6 +60,7 @@ def latency_with_hidden_wait(ctx: DecisionContext) -> float | None:
     # The guess is capped at the target, so that the guess alone never misses the objective.
     guessed_quantile_seconds = min(TYPICAL_QUANTILE_FACTOR * mean_run_seconds, objective.target_seconds)
     run_quantile_seconds = ctx.observation.at_least(SignalName.LATENCY) or guessed_quantile_seconds
+    # The mean covers a longer time than the quantile, and can be above it. The formula below needs it to be no higher.
     mean_run_seconds = min(mean_run_seconds, run_quantile_seconds)
 
     # Waits vary widely. This is the quantile of an exponential distribution, whose p95 is 3 times its mean.

@@ -19,7 +19,7 @@ from __future__ import annotations
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import QuantileObjective
-from agentscaler.core.model.state import Lateness
+from agentscaler.core.model.run_counts import Lateness
 
 HALF_LIFE_SECONDS = 24 * 3600.0
 """The half-life of the counts. With a day, the bursts of one working day still count on the next morning."""

@@ -65,7 +65,8 @@ def run_rate(ctx: DecisionContext) -> float:
         if recent_rate is None:
             continue
         # Runs arrive at random, so a count of n runs has a standard deviation of sqrt(n). A rate is such a count
-        # divided by the window, so its standard deviation is sqrt(rate / window).
+        # divided by the window, so its standard deviation is sqrt(rate / window). The higher of the two rates is used,
+        # because a quiet minute with a rate of 0 would otherwise seem to have no noise.
         standard_deviation = sqrt(max(recent_rate, rate or 0.0, 0.0) / shorter.window_seconds)
         noise = shorter.allowed_sigmas * standard_deviation
         rate = min(max(rate or recent_rate, recent_rate - noise), recent_rate + noise)
@@ -98,7 +99,7 @@ def mean_load(ctx: DecisionContext) -> float:
     The steadiest estimate is the rate of runs times their duration (Little's law), but it lags by minutes. It is
     therefore clamped to within two standard deviations of the mean of the last few scrapes.
     """
-    scrapes = ctx.state.work
+    scrapes = ctx.state.work  # the load at each scrape of about the last minute
     scraped_runs = max(fmean([work.running for work in scrapes] or [0.0]), 0.0)
     noise = NOISE_SIGMAS * sqrt(scraped_runs / max(len(scrapes), 1))
     # An agent may need one of its threads to answer a scrape. The scrape then never sees all threads busy with runs, so

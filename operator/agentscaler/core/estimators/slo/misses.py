@@ -82,7 +82,7 @@ def _update_miss(ctx: DecisionContext, objective: Objective, target: float) -> M
 
 
 def _has_expired(ctx: DecisionContext, miss: Miss) -> bool:
-    """Return whether the signal was last above its target too long ago for the miss to continue."""
+    """Return whether the signal was last above its target too long ago, or in the future after a jump of the clock."""
     return not 0 <= ctx.now - miss.seen_at < _recovery_seconds(ctx, miss.measured.objective)
 
 

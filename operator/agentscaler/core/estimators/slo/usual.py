@@ -46,6 +46,7 @@ def learn_usual(ctx: DecisionContext, previous: UsualLoad | None) -> UsualLoad |
     if previous is None:
         return UsualLoad(rate_per_pod=rate_per_pod, run_seconds=run_seconds, met_seconds=ctx.elapsed)
     met_seconds = min(previous.met_seconds + ctx.elapsed, RECENT_SECONDS)
+    # The new values count with their share of the time for which the objectives have been met.
     weight = min(ctx.elapsed / max(met_seconds, 1.0), 1.0)
     return UsualLoad(
         rate_per_pod=previous.rate_per_pod + weight * (rate_per_pod - previous.rate_per_pod),
