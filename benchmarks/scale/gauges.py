@@ -52,6 +52,7 @@ class Reading:
     tick_seconds: float
     """Summed over all ticks."""
     decisions: int
+    repeated_decisions: int
     late_decisions: int
     queries: int
     failed_queries: int
@@ -75,6 +76,7 @@ def read(stage: Stage, operator: Operator) -> Reading:
         ticks=int(values["tick_duration_seconds_count"]),
         tick_seconds=values["tick_duration_seconds_sum"],
         decisions=int(values["decisions_total"]),
+        repeated_decisions=int(values["decisions_repeated_total"]),
         late_decisions=int(values["decision_delay_seconds_count"] - values["decision_delay_seconds_bucket"]),
         queries=int(values["prometheus_queries_total"]),
         failed_queries=int(values["prometheus_query_failures_total"]),

@@ -31,6 +31,8 @@ class Row:
     tick_mean_seconds: float
     decisions_percent: float
     """Relative to one decision per object and interval."""
+    repeated_percent: float
+    """The share of the decisions that a resting object repeated."""
     late_decisions: int
     queries_per_tick: float
     failed_queries: int
@@ -111,7 +113,9 @@ class Window:
         """Summarize the window after it has ended."""
         first, last = self._first, self._last
         counted: Counter[str] = self._reported | self._seen  # the larger of the two
-        ticks, decisions = max(1, last.ticks - first.ticks), last.decisions - first.decisions
+        ticks = max(1, last.ticks - first.ticks)
+        decisions = last.decisions - first.decisions
+        repeated = last.repeated_decisions - first.repeated_decisions
         expected = sum(self._seconds / agent.interval_seconds for agent in self._stage.agents)
         cores = {name: round(seconds / self._seconds, 4) for name, seconds in self._cpu.items()}
         return Row(
@@ -124,6 +128,7 @@ class Window:
             rss_mebibytes=round(self._rss_bytes / MEBIBYTE, 1),
             tick_mean_seconds=round((last.tick_seconds - first.tick_seconds) / ticks, 2),
             decisions_percent=round(100 * decisions / expected),
+            repeated_percent=round(100 * repeated / max(decisions, 1)),
             late_decisions=last.late_decisions - first.late_decisions,
             queries_per_tick=round((last.queries - first.queries) / ticks, 1),
             failed_queries=last.failed_queries - first.failed_queries,
