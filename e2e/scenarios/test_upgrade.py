@@ -22,8 +22,8 @@ if TYPE_CHECKING:
 
     from harness.kind.cluster import KindCluster
 
-RELEASED = "349383e4"
-TAG = f"commit-{RELEASED}"  # Helm would read this hash as a number
+RELEASED = "001fee95"
+TAG = f"commit-{RELEASED}"  # Helm could read a bare hash as a number
 NAME = "assistant"
 
 
