@@ -33,8 +33,11 @@ RUNS = 5 * DEFAULT_THREADS
 RUN_TIMEOUT_SECONDS = 180
 LIMIT_BYTES = 512 * 2**20
 RUNS_PER_SECOND = 2.0
-LEAK_BYTES_PER_RUN = int(LIMIT_BYTES * 0.07 / 60 / RUNS_PER_SECOND)
-"""A pod leaks 7% of its limit per minute. With a window of 60 s, a leak is suspected after about 9 minutes."""
+LEAK_BYTES_PER_RUN = int(LIMIT_BYTES * 0.04 / 60 / RUNS_PER_SECOND)
+"""A pod leaks 4% of its limit per minute. Its memory grows by about 7%, because .NET's garbage grows with the heap.
+
+The operator needs five windows of 60 s to see steady growth, so it would not find a much faster leak in time.
+"""
 DEFAULT_HEAP_PERCENT = "4B"
 """.NET's default heap limit of 75%, in hexadecimal."""
 REPLACEMENT_SECONDS = 1200
