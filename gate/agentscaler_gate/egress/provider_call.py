@@ -212,6 +212,8 @@ class ProviderCall:
             has_failed = call.outcome not in (None, "success")
             if has_failed and self._is_held_after(provider_response, start):
                 return None
+            if not is_outcome_known:  # a later success must still be matched with the prompt's earlier failures
+                self._state.kept_identity = self._state.identity()
             self._state.body.release()  # a stream can last minutes, and other calls need the space
             return await self._stream_to_agent(call, provider_response, start)
 

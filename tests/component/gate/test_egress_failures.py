@@ -107,6 +107,26 @@ async def test_a_stream_is_not_withheld_while_the_model_reasons(stage: Stage) ->
         stage.provider.go_on.set()  # withheld headers would have taken 5 s
 
 
+async def test_a_retry_that_succeeds_after_reasoning_shows_that_a_500_is_worth_retrying(stage: Stage) -> None:
+    async def reasons(request: web.Request) -> web.StreamResponse:
+        response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await response.prepare(request)
+        await response.write(b'data: {"type":"response.created"}\n\n')
+        await stage.provider.go_on.wait()
+        await response.write(b'data: {"type":"response.output_text.delta","delta":"hi"}\n\n')
+        return response
+
+    url = f"{stage.gate.egress_url}/openai/v1/responses"
+    stage.provider.answers = [status(500), reasons, status(500), well]
+    async with stage.session.post(url, json=PROMPT) as response:
+        assert response.status == 500
+    async with stage.session.post(url, json=PROMPT) as response:
+        stage.provider.go_on.set()
+        assert b"hi" in await response.read()
+    async with stage.session.post(url, json=PROMPT | {"input": "!"}) as response:
+        assert response.status == 200
+
+
 async def test_only_the_top_level_of_a_call_can_start_a_job(stage: Stage) -> None:
     async def send(**members: object) -> int:
         stage.provider.answers = [status(503), well]

@@ -98,6 +98,8 @@ class RequestState:
     """When an attempt of this request last failed."""
     times_overtaken: int = 0
     """How often another call to the target was sent and succeeded between two failures of this request."""
+    kept_identity: Hashable | None = None
+    """The result of `identity`, if it is still needed after the body has been released."""
 
     @property
     def may_be_held(self) -> bool:
@@ -116,4 +118,6 @@ class RequestState:
 
     def identity(self) -> Hashable:
         """Return a key that is equal for all requests of the same kind with the same body. It reads the whole body."""
+        if self.kept_identity is not None:
+            return self.kept_identity
         return id(self.kind), len(self.body.content), zlib.crc32(self.body.content)
