@@ -40,6 +40,8 @@ The operator needs five windows of 60 s to see steady growth, so it would not fi
 """
 DEFAULT_HEAP_PERCENT = "4B"
 """.NET's default heap limit of 75%, in hexadecimal."""
+HEAP_LIMIT_SECONDS = 1500
+"""The leak fills the default heap after 19 minutes. The operator then needs two windows to see that runs fail."""
 REPLACEMENT_SECONDS = 1200
 """The time within which a leaking pod must be gone."""
 REPLACED = re.compile(r"pod (\S+) leaks memory and the other pods are ready")
@@ -109,7 +111,7 @@ def test_dotnet_pod_that_fails_at_its_heap_limit_is_replaced(cluster: KindCluste
         return "heap limit" in condition(cluster, namespace, name, "MemoryLeak").get("message", "")
 
     with PodLoad(cluster, namespace, name, rate_per_second=RUNS_PER_SECOND, max_duration_seconds=2400) as load:
-        wait_until(names_heap_limit, REPLACEMENT_SECONDS, "the heap limit in MemoryLeak", every_seconds=2.0)
+        wait_until(names_heap_limit, HEAP_LIMIT_SECONDS, "the heap limit in MemoryLeak", every_seconds=2.0)
         assert cluster.ready_pods_of(namespace, name), "the broken pod passes its readiness probe"
         change(cluster, namespace, name, {"replaceLeakingPods": True, "tuning": {"replicas": {"max": 5}}})
         wait_for_replacement(cluster, namespace, name)

@@ -73,6 +73,21 @@ def test_without_the_opt_in_the_condition_stays_while_runs_fail(mapped: float) -
     assert replaced(service) == []
 
 
+def test_a_heap_limit_is_recognized_while_the_leak_is_still_displacing_garbage() -> None:
+    """As measured with ASP.NET Core on kind: the peaks stay at the limit, and the floor rises until the runs fail."""
+    heap_limit = 780
+    fails_after_seconds = 4 * HOUR
+
+    def memory(age: float) -> float:
+        live = min(200 + (heap_limit - 200) * age / fails_after_seconds, heap_limit)
+        garbage = 150 if age % 60 >= 30 else 0
+        return min(live + garbage, heap_limit)
+
+    service = aging(memory, {}, rate=lambda _: 0.5, per_run=0.5, step=5.0)
+    run_with_ceiling(service, fails_after_seconds, fails_after_seconds + 360)
+    assert "heap limit of its own" in message(service)
+
+
 def test_a_restarted_operator_replaces_a_pod_that_breaks_at_a_known_plateau() -> None:
     service = at_plateau()
     service.state = stored_state.decode(stored_state.encode(service.state))

@@ -55,10 +55,26 @@ def with_memory_ceiling(ctx: DecisionContext, leak: Leak | None, usable: float) 
     if not is_large or not _fails_like_a_broken_pod(ctx):
         return leak
     suspected = leak or _leak_before_plateau(ctx, steps, usable)
-    if suspected is None or not is_next_step_overdue(ctx, suspected, steps[-1], usable):
+    if suspected is None or not is_next_step_overdue(ctx, suspected, _first_at_top(steps, step_height), usable):
         return leak
     # A pod has reached any ceiling that is already known, so the heap limit cannot be lower than that.
     return replace(suspected, ceiling_bytes=max(pod_bytes, suspected.ceiling_bytes), seen_at=ctx.now)
+
+
+def _first_at_top(steps: tuple[Floor, ...], step_height: float) -> Floor:
+    """Return the step since which the pod's highest memory (`peak_bytes`) has not grown.
+
+    A heap limit stops the peaks first. The lowest memory keeps rising until the runs fail, because the leak leaves less
+    and less room for garbage. For example, the lowest memory of an ASP.NET Core pod rose from 373 to 416 MiB in ten
+    minutes, while its peaks stayed between 410 and 417 MiB.
+    """
+    top_bytes = steps[-1].peak_bytes
+    first = steps[-1]
+    for step in reversed(steps):
+        if step.peak_bytes <= top_bytes - step_height:
+            break
+        first = step
+    return first
 
 
 def _fails_like_a_broken_pod(ctx: DecisionContext) -> bool:
