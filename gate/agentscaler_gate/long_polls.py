@@ -19,7 +19,10 @@ from aiohttp import web
 PER_ADDRESS: Final = 8
 """The most waiting requests of one client address."""
 _CROWDED: Final = 32
-"""Above this total, an address gets only one. The kubelet and the operator each need one, from their own addresses."""
+"""Once this many requests are waiting in total, only an address without a waiting request gets another.
+
+The kubelet and the operator each need one, from their own addresses. The total itself is not capped.
+"""
 
 
 class LongPolls:

@@ -74,6 +74,15 @@ _RECENT_RUNS: Final = 100
 class NestedRuns:
     """Watches the runs of one pod for a stall.
 
+    The watcher has two modes, and `_likely_children` shows which one applies:
+
+    - While that list is empty, the gate suspects nothing, and acts only after a full stall time.
+    - When the gate starts an extra run for a stall, it fills the list and sets `_acted_at`. The stall time is then the
+      short `REPEAT_SECONDS`. Each extra run that helps sets `_helped_at`, and can start the next run of the list.
+
+    The list is emptied if a run from before `_acted_at` ends although no extra run has helped since it started, because
+    the stall was then no deadlock. It is also emptied `MAX_STALL_SECONDS` after the later of the two times.
+
     Args:
         runtime: The pod's worker limiter, settings and metrics.
         calls: Returns the agent's outgoing connections, or None if the gate cannot list them.
@@ -170,7 +179,9 @@ class NestedRuns:
         blocking_runs = max(limiter.limit, limiter.running)  # all workers, and any runs above the limit
         # A fair queue can keep the last worker from a client with many queued runs, so that other clients can use it.
         # That client's children cannot get this worker, so its parents are deadlocked although they hold one worker
-        # fewer than the limit. The runs of other clients on the last worker must not count as progress.
+        # fewer than the limit. The runs of other clients on the last worker must not count as progress, so the newest
+        # run is left out. But while an extra run is in flight, the newest run may be that one. All runs count then,
+        # so there is no new stall until the extra run has lasted for the stall time too.
         if limiter.queue.keeps_spare and not any(run.is_extra for run in self._started_at):
             blocking_runs -= 1
         starts = list(self._started_at.values())[:blocking_runs]
@@ -207,6 +218,7 @@ class NestedRuns:
         stall_seconds = self._stall_seconds()
         uncapped_stall_seconds = self._stall_seconds(maximum=math.inf)
         newest_start = starts[-1]
+        # The age of the oldest run excludes idle connections that earlier runs have left open.
         silent_calls = nested_evidence.silent_calls(calls or (), stall_seconds, oldest_run_seconds=now - starts[0])
 
         # Two parents can share one connection, or one can wait for a free connection. Fewer silent calls than runs
@@ -223,7 +235,9 @@ class NestedRuns:
             required_seconds = stall_seconds if ranking.arrived_with_call else uncapped_stall_seconds
             if (first := ranking.likeliest_child) is not None and weighted_seconds >= required_seconds:
                 self._acted_at = now
-                # Each stalled run may have a child, so keep that many more for the time after `first`.
+                # `first` has arrived after all stalled runs started. `likeliest_first` ranks all queued runs, including
+                # those that arrived earlier. Each stalled run may have a child, so keep that many for the time after
+                # `first`. They can include `first` again, which `_may_start` skips once it has started.
                 self._likely_children = [first, *ranking.likeliest_first[: len(starts)]]
                 self._start_likeliest_child()
         elif weighted_seconds >= max(REJECT_SECONDS, uncapped_stall_seconds):
@@ -243,7 +257,7 @@ class NestedRuns:
         state = (len(unanswered_sent_at), newest_start)
         if child is not None and state != self._state_at_rejection:
             self._state_at_rejection = state
-            self._limiter.refuse(child, RejectReason.DEADLOCK, TICK_SECONDS)
+            self._limiter.refuse(child, RejectReason.DEADLOCK, TICK_SECONDS)  # the time is the response's Retry-After
 
     def _has_room_for_extra_run(self, runs_in_flight: int) -> bool:
         return self._extra_runs.has_room(runs_in_flight, self.accepted_concurrency())
@@ -256,10 +270,11 @@ class NestedRuns:
         waiter = next(filter(self._may_start, self._likely_children), None)
         if waiter is None:
             return
-        # When a regular worker becomes free, either the extra run takes it over, or the oldest queued run gets it.
-        # Normally the extra run keeps its place in the order of arrival (`in_turn`), so that a wrong guess delays no
-        # older run. But if an extra run has helped a parent that is still in flight, the deadlock was real. The extra
-        # run then takes the next free worker, because the oldest queued run would probably be another parent.
+        # The extra run starts now in any case. `in_turn` only decides who gets the next regular worker that is freed:
+        # - Normally (`in_turn`), runs that were queued before the extra run get it first, so that a wrong guess delays
+        #   no older run. The pod stays above its limit until the extra run ends or its turn comes.
+        # - If an extra run has helped a parent that is still in flight, the deadlock was real. The extra run then takes
+        #   that worker over, and no queued run starts, because the oldest one would probably be another parent.
         has_helped_parent = any(
             not other.is_extra and started_at <= self._helped_at for other, started_at in self._started_at.items()
         )

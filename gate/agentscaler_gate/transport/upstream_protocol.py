@@ -39,6 +39,7 @@ class UpstreamProtocol(ResponseHandler):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Pause the sender as soon as the kernel stops accepting data."""
         super().connection_made(transport)
+        # With a limit of 0, asyncio's TLS transport would pause the sender even while its buffer is empty.
         if self.transport is not None and self._is_unencrypted:
             self.transport.set_write_buffer_limits(0)
 
@@ -68,7 +69,11 @@ class UpstreamProtocol(ResponseHandler):
         super().feed_data(data, size)
 
     def close(self) -> None:
-        """Close the connection. Discard the rest of an upload, because the server may never read it."""
+        """Close the connection. Discard the rest of an upload, because the server may never read it.
+
+        That applies only without TLS, where the limit of 0 makes `writing_paused` mean that unsent data is left. A TLS
+        connection is always closed normally.
+        """
         if self.transport is not None and not self.upgraded and self._is_unencrypted and self.writing_paused:
             self.abort()  # a normal close would keep the socket open until the unsent data is sent
         super().close()

@@ -7,6 +7,13 @@ the *recommendation*. This module chooses which of them are applied, and adds ev
 - the *hints*, which are values that the pods receive in addition to the four settings, such as `preferred_runs`;
 - the *controller state*, which is what the operator remembers about the service until the next decision.
 
+The context has three views of the service before this decision:
+
+- `ctx.target` is the workload as Kubernetes reports it.
+- `ctx.live` is the four settings that are applied now. Its replicas are those of `ctx.target`.
+- `ctx.current` is the settings from which the decision starts. It equals `ctx.live`, unless the user has just edited
+  `spec.replicas`, and then has that count.
+
 Example: the proposal has 8 replicas, and the service has 5. The user has set the mode of the replicas to Recommend. The
 decision then recommends 8 replicas, applies 5, and names the mode as the cause of the difference.
 """
@@ -53,7 +60,7 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
     work = ctx.work
     # A flag that does not apply is None instead of False, like the other optional fields of a decision.
     return Decision(
-        current=ctx.live,
+        current=ctx.live,  # not `ctx.current`, because an edit of `spec.replicas` is a change that is still to apply
         settings=settings,
         recommended=recommended,
         diagnosis=diagnosis,
@@ -67,14 +74,20 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         is_count_requested=_is_count_requested(ctx, proposal) or None,
         from_queue=_follows_queue_totals(ctx) or None,
         work=work,
+        # The runs that are expected when new pods are ready.
         demand_runs=work.forecast_load if work else None,
+        # The workers that are requested beyond the lasting load, which excludes the queue of a surge.
         margin_runs=required_slots(ctx, work) - work.sustained_load if work else None,
         hpa_replicas=hpa_replicas(ctx, effective_workers(ctx, recommended.workers)),
         horizon_seconds=state.capacity.horizon_seconds,
         preferred_runs=_preferred_runs(ctx, settings.workers),
+        # The runs that one pod, the scout, takes in order to test whether pods can serve more.
         trial_runs=scout_runs(ctx, settings.workers),
+        # The runs that a gate may start above its workers to end a deadlock, if memory allows fewer than the default.
         extra_runs=extra_runs(ctx, settings.workers),
+        # Whether a gate without an agent must run, which holds requests while the service has no pods.
         standby=sleep.needs_standby(ctx, settings.replicas) or None,
+        # The leaking pod that a scale-in is to remove, instead of the idlest one.
         leaving_pod=proposal.leaving_pod,
     )
 
@@ -95,7 +108,8 @@ def _with_manual_overrides(
 
 def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
     """Return whether the count comes from a change of `spec.replicas` or a schedule's maximum, and not from load."""
-    # `current` differs from `live` only in the decision that follows an edit of `spec.replicas`.
+    # `current` differs from `live` only in the decision that follows an edit of `spec.replicas`. A service is *stopped*
+    # if the user wants no pods: `spec.replicas` is 0, or the Deployment was scaled to zero by hand.
     has_spec_changed = ctx.current != ctx.live and not ctx.is_stopped
     return has_spec_changed or any(
         limit.cause is Cause.SCHEDULE and limit.max is not None for limit in proposal.applied_limits
@@ -103,7 +117,11 @@ def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
 
 
 def _follows_queue_totals(ctx: DecisionContext) -> bool:
-    """Return whether the count follows a broker's queue, and no pod is known to be busy."""
+    """Return whether the count follows a broker's queue, and no pod is known to be busy.
+
+    The pods of such a service are not expected to export their runs. The controller therefore does not report those
+    metrics as missing, and does not wait for the runs of each pod before a scale-in.
+    """
     return ctx.knowledge is Knowledge.EXTERNAL and not queue.max_busy_pods(ctx)
 
 

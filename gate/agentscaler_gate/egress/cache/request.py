@@ -65,6 +65,14 @@ _REFERENCE: Final = re.compile(
 )
 """Content that the provider fetches, which can change while the request stays the same.
 
+The pattern matches these five forms:
+
+- A member whose name ends in `url` or `uri`, such as `"image_url": "https://..."` or `"fileUri": "gs://..."`.
+- The member `"image": "https://..."`. In both of these forms, a `data:` URL does not match, as it contains its content.
+- An uploaded file: `"file_id": "file-1"`.
+- A reference to a stored item: `"type": "item_reference"`.
+- A prompt that is stored at OpenAI: `"id": "pmpt_1"`.
+
 Quotes inside JSON strings are escaped, so a prompt that mentions a URL or one of these names does not match.
 """
 _JSON_MODE: Final = re.compile(
@@ -94,7 +102,7 @@ def objection(target: Target, path: str, body: bytes | bytearray, scope: Scope) 
     if (document := members(body)) is None:
         return Skipped.MEMBER
     # The body is not parsed. For each member that is set, `offsets` has the position of its value in the body.
-    all_offsets, _ = document
+    all_offsets, _ = document  # the second part is the position at which the object ends
     offsets = {name: offset for name, offset in all_offsets.items() if not _UNSET.match(body, offset)}
     # `store` and `background` make the provider keep state, so they are allowed only with the value false.
     turned_off = {
@@ -130,13 +138,17 @@ def _objection_to_generation(
 
 def _has_zero_temperature(body: bytes | bytearray, offsets: Mapping[bytes, int]) -> bool:
     """Return whether a request sets a temperature, and sets it to 0 in every place where an API expects it."""
+    # The first part of the result of `members` has the positions of the object's values, like `offsets`.
     nested_objects = [found[0] for name in _SAMPLING if name in offsets and (found := members(body, offsets[name]))]
     temperature_offsets = [place[_TEMPERATURE] for place in (offsets, *nested_objects) if _TEMPERATURE in place]
     return bool(temperature_offsets) and all(_ZERO.match(body, offset) for offset in temperature_offsets)
 
 
 def asks_for_json(body: bytes | bytearray) -> bool:
-    """Return whether a request turns on JSON mode or structured output."""
+    """Return whether a request turns on JSON mode or structured output.
+
+    The cache then stores the response only if its text is valid JSON, because the client would reject any other text.
+    """
     return _JSON_MODE.search(body) is not None
 
 

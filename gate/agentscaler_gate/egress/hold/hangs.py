@@ -4,6 +4,9 @@ A model *hangs* if attempts to call it fail only after a long wait. Repeated fai
 proxy usually *holds* the calls then: it keeps the agent waiting and retries them. This module concerns the calls that
 it cannot hold, because their hold has ended, or because `spec.gate.neverHold` leaves their errors to the agent.
 
+Without an attempt, a `neverHold` call ends in a connection error instead of a timeout. That is an *early failure*. The
+gate assumes that the agent handles it, until runs fail right after such failures (see `early_failure`).
+
 Question: should such a call be sent anyway, or fail without an attempt?
 
 Invariant: a call fails without an attempt only if the breaker is open and the model hangs. A model that fails quickly
@@ -31,15 +34,19 @@ Failing it early would save little time, and no response of the gate can make an
 
 
 def fails_without_attempt(request: RequestState, early_failures: EarlyFailures, *, is_breaker_open: bool) -> bool:
-    """Return whether a request that cannot be held any longer fails at once, instead of being sent."""
+    """Return whether a request fails at once instead of being sent. Its hold has ended, or `neverHold` names it.
+
+    If a `neverHold` request fails at once, this function also records that in `early_failures`.
+    """
     if not (is_breaker_open and _would_hang(request)):
         return False
-    if request.may_be_held:
+    if request.may_be_held:  # `neverHold` does not name the request, so it is here because its hold has ended.
         # If the user has set `spec.gate.maxHoldSeconds`, an attempt would keep the agent waiting beyond that limit.
         # Without the setting, the request is sent, because its timeout may outlast the outage.
         return request.limits.is_limited_by_spec
     # Failing at once lets the agent fall back. But if its SDK retries more often than by default, the agent seems to
-    # want to outlast the outage, and instant errors would use up those retries.
+    # want to outlast the outage, and instant errors would use up those retries. `sdk_retries` counts the SDK's retries
+    # of this call so far, so this applies from the third retry on. The gate does not know the configured number.
     if request.sdk_retries > DEFAULT_SDK_RETRIES:
         return False
     return _try_to_fail_early(request, early_failures)
@@ -50,12 +57,13 @@ def keeps_connecting(request: RequestState, early_failures: EarlyFailures) -> bo
 
     Normally the gate closes the agent's connection at this point. An agent that catches only timeouts would then lose
     its run (the agent request). If `early_failure` has found such an agent, the gate keeps connecting until the SDK
-    times out.
+    times out. If the agent does handle early failures, the result is False, and the function records this call as one.
     """
     if request.may_be_held:
         return False
-    # A timeout below the default was set with the SDK's option `timeout`, which also replaces its connect timeout.
-    # Without a gate, the SDK would therefore keep connecting for that long.
+    # A request states only its read timeout, and never its connect timeout. A read timeout below the default was set
+    # with the SDK's option `timeout`, which also replaces its connect timeout. Without a gate, the SDK would therefore
+    # keep connecting for that long. Any other request is taken to have the short default connect timeout.
     agent_has_set_timeout = (request.timeout.seconds or math.inf) < SDK_READ_SECONDS
     return agent_has_set_timeout and not _try_to_fail_early(request, early_failures)
 

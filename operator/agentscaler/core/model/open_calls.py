@@ -52,9 +52,12 @@ class Knee:
     levels: tuple[CallLevel, ...] = ()
     """The evidence for each level, in ascending order. The sums decay, so that new evidence replaces the old."""
     runs: int = 0
-    """The runs that a pod may be planned for; 0 if the operator sees no calls."""
+    """The runs that a pod may be planned for; 0 if the operator sees no calls. It equals a known or suspected ceiling.
+    Without one, it is a little above the runs that pods have served, so that they test the next level.
+    """
     ceiling: int | None = None
-    """The runs above which a pod opens no more calls; None if no such ceiling has been found."""
+    """The runs above which a pod opens no more calls; None if no such ceiling has been found, or one is only suspected.
+    """
     is_suspected: bool = False
     """Whether the evidence favors a ceiling. A pod is then planned for no more than `runs`."""
     is_certain: bool = False
@@ -62,7 +65,10 @@ class Knee:
     noise_seconds: float = 10.0
     """The noise of the evidence: the variance of the call time in one pass, divided by its mean."""
     noise_windows: float = 2.0
-    """The number of passes over which `noise_seconds` is averaged. The initial guess counts as two."""
+    """The number of passes over which `noise_seconds` is averaged. The initial guess counts as two.
+
+    A "window" here is the time between two passes, and not the metrics window.
+    """
 
 
 NO_CALLS = Knee()

@@ -15,6 +15,9 @@ class Usage:
 
     The peaks decay slowly, so that they outlast a quiet weekend. A new image starts without evidence. Leak detection
     also reads `plateau_bytes` and `killed_bytes`. The other fields do not affect scaling.
+
+    The recommendation has its own check for a leak, which reads `grown_seconds` and `floors_bytes`. While they show
+    that memory still grows, the operator does not recommend a lower memory limit.
     """
 
     image: str = ""
@@ -37,7 +40,7 @@ class Usage:
     """The value of `seconds` at that time. The difference shows for how long memory has stopped growing."""
     floors_bytes: tuple[float, ...] = ()
     """The lowest memory of the largest pod in each of the last few periods, of which the last is in progress. If these
-    values keep rising, the pods may be leaking.
+    values keep rising, the pods may be leaking. Only the recommendation reads them, and leak detection does not.
     """
     plateau_bytes: float = 0.0
     """The memory at which growth that looked like a leak has ended; 0 if none has."""

@@ -9,6 +9,8 @@ Terms:
 
 - A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
   shown. Limits apply after the settings have been sized for the load.
+- `agentscaler explain` can show any limit. One with `reported=True` also sets the ScalingLimited condition whenever it
+  changes a value.
 - The *metrics window* is the time that latency quantiles and error ratios cover, 2 minutes by default.
 - A rollout is *stalled* if the new pods do not start, so that the pods of the old version keep serving.
 """
@@ -38,6 +40,10 @@ def failures(ctx: DecisionContext) -> Iterator[Limit]:
     """Keep the capacity during an outage of the model provider, and for a while when too many runs fail.
 
     Runs that fail quickly lower the load, and runs that hang raise it. Neither change shows the real demand.
+
+    `sizing.history.note_outage` has run before. It sets `replicas_before_outage` when the provider begins to hide the
+    demand, and resets it to 0 as soon as the metrics show a recovery. If it is still set although the provider no
+    longer seems to hide the demand, those metrics must be missing.
     """
     replicas_before_outage = ctx.state.replicas_before_outage
     is_outage_recorded = replicas_before_outage != 0
@@ -90,7 +96,9 @@ def missing_data(ctx: DecisionContext) -> Iterator[Limit]:
     if policy.replicas.external_target is not None and not queue.is_known(policy, ctx.observation):
         # The service also scales on a broker's queue, and the length of that queue is unknown.
         yield Limit(Cause.UNKNOWN_BACKLOG, min=ctx.current.replicas)
-    if not ctx.current.replicas and queue.is_blind(ctx):  # A job may be waiting unnoticed, so one pod starts.
+    # A job may be waiting unnoticed, so one pod starts. Any gap in the queue's metrics keeps the pods above, but
+    # `is_blind` tolerates a brief gap in which a lower bound is known, so that one failed query starts no pod.
+    if not ctx.current.replicas and queue.is_blind(ctx):
         yield Limit(Cause.UNKNOWN_QUEUE, min=1)
     is_workload_unreadable = ctx.target.remembered  # The API server could not be read, so `target` may be outdated.
     if is_workload_unreadable:
@@ -101,7 +109,8 @@ def rollout(ctx: DecisionContext) -> Iterator[Limit]:
     """Forbid reductions during a rollout.
 
     A stalled rollout may never end, so it must not block every scale-in. It only keeps one replica more than the
-    unavailable ones, so that one pod still serves.
+    unavailable ones, so that one pod still serves. `sizing.stalled_rollout` adds a second lower bound with the same
+    cause: the replicas that the load needs, plus the unavailable ones.
     """
     if is_rollout_stalled(ctx):
         yield Limit(Cause.STALLED_ROLLOUT, min=min(ctx.target.unavailable_replicas + 1, ctx.current.replicas))

@@ -83,7 +83,8 @@ def _fit(cohort: Cohort, candidate: int) -> Fit:
     log_slowdowns = [
         max(_LOG_TYPICAL_CONCURRENCY.get(level.concurrency, 0.0) - log(candidate), 0.0) for level in cohort.levels
     ]
-    # The first case is that every run is predicted at 0. The error is then the sum of the squared log speeds.
+    # The first case is that every run is predicted at 0. The error is then the sum of the squared log speeds, which is
+    # `cohort.squares`. `cohort.levels` has only the levels with runs, in ascending order, so the slowdowns never fall.
     best = Fit(error=cohort.squares, baseline=0.0)
 
     # A run within the horizon adds (log speed + slowdown - baseline) ** 2 to the error, and any other run adds its

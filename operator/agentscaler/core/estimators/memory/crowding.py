@@ -12,7 +12,8 @@ That needs the memory of one run. `run_size` gives the largest size that is plau
 runs and the mean memory of the pods at each scrape of about the last hour. Such a cautious guess is reason enough not
 to remove pods. It adds pods only if it is *confirmed*: memory has clearly risen with the runs, or a pod was OOMKilled.
 
-Invariant: the operator does not scale in to a count at which the busiest pod may run out of memory.
+Invariant: the operator does not scale in to a count at which the busiest pod may run out of memory. The exception is an
+estimate so high that it would size pods below `MIN_RUNS_PER_POD` or `MIN_SHARE_OF_SAMPLED_RUNS`.
 
 Example: a pod has a limit of 1,000 MiB and an objective of 800 MiB. An idle pod uses 200 MiB and a run adds 20 MiB, so
 30 runs fit below the objective. A mean of 15.3 runs leaves room for 3.75 standard deviations, because
@@ -87,9 +88,9 @@ def _mean_runs_that_fit(run_bytes: float, idle_bytes: float, objective_bytes: fl
     free_below_objective = objective_bytes - idle_bytes
     runs_per_pod = _mean_with_room_for(free_below_limit / run_bytes, KILL_SIGMAS)
 
-    # The objective counts only if it leaves enough memory for runs: a third of what an idle pod has free below its
-    # limit, or a third of the objective if that is less. Otherwise an idle pod nearly exceeds the objective by itself,
-    # and more pods would hardly help.
+    # The objective counts only if it leaves runs a third (`RUN_SHARE`) of what an idle pod has free below its limit.
+    # Otherwise an idle pod nearly exceeds the objective by itself, and more pods would hardly help. An objective far
+    # below the limit would fail that test even for a tiny idle pod, so a third of the objective is enough too.
     is_objective_reachable = free_below_objective >= RUN_SHARE * min(free_below_limit, objective_bytes)
     if not is_objective_reachable:
         return runs_per_pod

@@ -5,7 +5,9 @@ The answer is the *fit*. It is an upper bound for the *workers*, the runs that a
     fit = (memory objective - base - smallest cache) / bytes per run
 
 The base and the bytes per run come from the *memory line* (see `footprint`), as `line.base` and `line.run`. There is no
-line until the load has varied, and `fit_without_line` answers until then.
+line until the load has varied, and `fit_without_line` answers until then. `fitted_line` is the line through about an
+hour of samples. `current_line` has the same base, but a larger size per run while runs have suddenly grown (see
+`growth`). The fit uses `current_line`, so that the workers fall as soon as runs grow.
 
 The *objective* is the memory that the user wants a pod to stay below. The *limit* is the container's memory limit, at
 which the pod is OOMKilled. Such kills set a *worker cap* (see `kills`), which the fit never exceeds.
@@ -83,8 +85,11 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
 def _runs_if_objective_is_unreachable(ctx: DecisionContext, line: Line) -> float:
     """Return the runs that a pod keeps if not even one run meets the objective.
 
-    Fewer workers can then only keep the pod below its memory limit. It keeps half of `workers.initial`, or without that
-    setting as many of its current workers as fit below the limit.
+    Fewer workers would need more pods, and would still miss the objective. The pod therefore keeps some:
+
+    - With `workers.initial`, it keeps half of that number. This is a fixed floor, and is not checked against the memory
+      limit. If those runs do not fit, the worker cap lowers the workers only after OOM kills.
+    - Without that setting, it keeps as many of its current workers as fit below the limit.
     """
     initial_workers = ctx.policy.workers.initial
     if initial_workers:
@@ -132,7 +137,8 @@ def _lines(ctx: DecisionContext, line: Line, *, conservative: bool) -> tuple[Lin
     return (line, steepest_line(ctx, line)) if conservative else (line,)
 
 
-# What the runs leave of the objective, and whether the objective can be met
+# What the runs leave of the objective, and whether the objective can be met. The `line` here is the `fitted_line`,
+# which has the usual size of a run. `free_bytes` accounts for grown runs separately.
 
 
 def free_bytes(ctx: DecisionContext, workers: int, *, conservative: bool) -> int | None:

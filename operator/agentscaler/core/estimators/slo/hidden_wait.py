@@ -11,8 +11,8 @@ adds it to the latency that is compared with the objective.
 Invariant: the hidden wait only adds to the latency, and only if it is clearly longer than the jitter of scrapes.
 
 For example, the exporter reports a mean of 10 s and a p95 of 20 s, and scrapes wait for 3 s on average. Clients then
-see a mean of 13 s. The slowest runs take 10 s more than the mean, and the longest waits take 9 s. These add like
-independent errors, so clients see a p95 of 13 + hypot(10, 9) = 26 s.
+see a mean of 13 s. The slowest runs take 10 s more than the mean, and the longest waits take 9 s in all. These add like
+independent errors, so the p95 of clients is estimated as 13 + hypot(10, 9) = 26 s.
 """
 
 from __future__ import annotations
@@ -48,8 +48,12 @@ def hidden_wait_seconds(ctx: DecisionContext) -> float:
 def latency_with_hidden_wait(ctx: DecisionContext) -> float | None:
     """Return the latency quantile that clients see, in seconds, or None if the agent's timer shows nothing.
 
-    The result is the mean run time, plus the mean wait, plus the amount by which the slowest requests exceed those
-    means. The module's docstring has an example.
+    The result is the mean run time, plus the mean wait, plus a margin for the slowest requests. The margin combines two
+    amounts: how far the quantile of the run times is above their mean, and the whole quantile of the waits.
+
+    The mean wait is not subtracted from its quantile, so it counts twice. That raises the estimate by at most the mean
+    wait. For example, if all runs take 10 s and the mean wait is 3 s, the p95 is estimated as 22 s instead of 19 s.
+    The module's docstring has a typical example.
     """
     objective = ctx.policy.objectives.latency
     # If the scrape of one pod has timed out, the signals cover only the other pods. `at_least` accepts such values,

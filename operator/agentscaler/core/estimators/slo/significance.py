@@ -25,7 +25,11 @@ MIN_RUNS = 10.0
 """The fewest runs that can show a difference. With fewer, one slow or failed run decides the measurement."""
 
 QUANTILE_NOISE = 1.2
-"""The relative standard deviation of a high quantile of n run times is about this number, divided by sqrt(n)."""
+"""The relative standard deviation of a high quantile of n run times is about this number, divided by sqrt(n).
+
+It is one fixed assumption for all services and quantiles, and is not learned. With 100 runs, it gives 12 %. A higher
+value would need more runs before a latency counts as different, and a lower one would act on noise more often.
+"""
 
 MIN_SECONDS = 1e-6
 """A shorter duration counts as this long, so that it has a logarithm."""
