@@ -140,7 +140,7 @@ e2e-drain: tools ## Drain a node during sleep, a wake and a protected run, on ki
 e2e-day-two: tools ## Release, roll back and leave under load on kind, and run beside KEDA (about 10 minutes; compiles KEDA once)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(DAY_TWO)
 
-e2e-tutorials: linux setup ## Run the commands of the README and of both tutorials on the cluster of kind-up (about 25 minutes)
+e2e-tutorials: linux setup ## Run the commands of the README and of both tutorials on the cluster of kind-up (about 15 minutes)
 	$(BIN)/python -m pytest --capture=no --verbose e2e/tutorials
 
 check: setup ## Check lint, types, import layers, generated files and the docs
