@@ -13,7 +13,7 @@ from functools import partial
 from math import inf
 
 from benchmarks.scale.cpu_limit import limited
-from benchmarks.scale.fleet import FAST_INTERVAL_SECONDS
+from benchmarks.scale.fleet import FAST_INTERVAL_SECONDS, Use
 from benchmarks.scale.gauges import read
 from benchmarks.scale.shards import measure_shards
 from benchmarks.scale.stage import Stage
@@ -24,7 +24,9 @@ QUIET_SECONDS = 45.0
 """After three intervals without a write, the creation phase counts as over."""
 LEAST_SETTLE_SECONDS = 90.0
 """The operator treats a service as unused only after it has not changed for a minute."""
-MOST_SETTLE_SECONDS = 300.0
+ASLEEP_SETTLE_SECONDS = 420.0
+"""The same for a fleet with sleeping services. They rest without interruption from about six minutes into a sleep."""
+MOST_SETTLE_SECONDS = 600.0
 RULES_SECONDS = 90.0
 """The operator detects recording rules within a minute of their first evaluation."""
 FACTOR = 5
@@ -112,7 +114,9 @@ def _settle(stage: Stage, progress: Log) -> None:
     """Wait until the writes that follow the creation have stopped."""
     began = written_at = time.monotonic()
     first = last = read(stage, stage.operator).writes
-    while time.monotonic() < max(written_at + QUIET_SECONDS, began + LEAST_SETTLE_SECONDS):
+    has_sleepers = any(agent.use is Use.ASLEEP for agent in stage.agents)
+    least_seconds = ASLEEP_SETTLE_SECONDS if has_sleepers else LEAST_SETTLE_SECONDS
+    while time.monotonic() < max(written_at + QUIET_SECONDS, began + least_seconds):
         if time.monotonic() - began > MOST_SETTLE_SECONDS:
             progress(f"writes did not stop within {MOST_SETTLE_SECONDS:g} s: {dict(last - first)}")
             return
