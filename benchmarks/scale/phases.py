@@ -24,9 +24,10 @@ QUIET_SECONDS = 45.0
 """After three intervals without a write, the creation phase counts as over."""
 LEAST_SETTLE_SECONDS = 90.0
 """The operator treats a service as unused only after it has not changed for a minute."""
-ASLEEP_SETTLE_SECONDS = 420.0
-"""The same for a fleet with sleeping services. They rest without interruption from about six minutes into a sleep."""
-MOST_SETTLE_SECONDS = 600.0
+ASLEEP_SETTLE_SECONDS = 720.0
+"""The same for a fleet with sleeping services. Their signals change until the last pod has left the longest rate
+window, which is 10 minutes."""
+MOST_SETTLE_SECONDS = 900.0
 RULES_SECONDS = 90.0
 """The operator detects recording rules within a minute of their first evaluation."""
 FACTOR = 5
