@@ -11,7 +11,7 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
-from benchmarks.live import build, deploy, keda, plan, plot, report, validity
+from benchmarks.live import build, deploy, keda, plan, plot, report, summary, validity
 from benchmarks.live.arms import BY_NAME
 from benchmarks.live.recorder import Recorder, save_logs
 from benchmarks.live.recording import SETUP, Recording, Setup
@@ -35,15 +35,21 @@ def main() -> int:
     instead = parser.add_mutually_exclusive_group()
     instead.add_argument("--build-only", action="store_true", help="build the images, so that a run starts sooner")
     instead.add_argument("--report", type=Path, metavar="DIRECTORY", help="write the report from saved raw data")
+    instead.add_argument(
+        "--summary", nargs="+", type=Path, metavar="DIRECTORY", help="write the median and range of saved executions"
+    )
     args = parser.parse_args()
     if args.overload and args.outage:
         parser.error("The outage has its own agent. Pass either --overload or --outage.")
     if args.agents and (args.overload or args.outage):
         parser.error("--overload and --outage have their own agents. Omit them or --agents.")
+    for saved in [args.report] if args.report else args.summary or []:
+        if not (saved / SETUP).exists():
+            parser.error(f"{saved} has no {SETUP}. Name the directory of a run, below build/live.")
     if args.report:
-        if not (args.report / SETUP).exists():
-            parser.error(f"{args.report} has no {SETUP}. Name the directory of a run, below build/live.")
         return _report(args.report)
+    if args.summary:
+        return _summarize(args.summary)
     try:
         baseline = build.commit_of(args.baseline) if args.baseline else None
     except RuntimeError:
@@ -104,6 +110,21 @@ def _report(directory: Path) -> int:
         page.with_suffix(".svg").write_text(timeline)
         print(f"Wrote {page}.")
     return 0 if is_valid else 1
+
+
+def _summarize(directories: list[Path]) -> int:
+    """Print the summary. Only executions of the published plan replace the one in benchmarks/."""
+    recordings = [Recording.read(directory) for directory in directories]
+    if problems := summary.problems(recordings):
+        print(*problems, sep="\n", file=sys.stderr)
+        return 1
+    text = summary.markdown(recordings)
+    print(text)
+    if recordings[0].setup.plan.phases == plan.FULL.phases:
+        page = images.ROOT / "benchmarks" / summary.PAGE
+        page.write_text(text)
+        print(f"Wrote {page}.")
+    return 0
 
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from agentscaler.api.spec import AgentDeploymentSpec
-from benchmarks.live import analysis, manifests, plan, plot, recorder, recording, report, scraped, validity
+from benchmarks.live import analysis, manifests, plan, plot, recorder, recording, report, scraped, summary, validity
 from benchmarks.live.arms import CPU, POOL, THREADS, Arm, Scaler
 from benchmarks.live.plan import Phase, Plan
 from benchmarks.live.pods import load
@@ -50,7 +50,7 @@ def healthy(setup=SETUP):
     runs = [
         replace(run(call.second, 0.05 if call.is_quick else 10.0, arm=arm), is_quick=call.is_quick)
         for arm in setup.arms
-        for call in load.calls(PLAN, load.Share(arm.agent.stride, 0, arm.agent.is_mcp))
+        for call in load.calls(setup.plan, load.Share(arm.agent.stride, 0, arm.agent.is_mcp))
     ]
     sampled = tuple(each for arm in setup.arms for each in samples(arm=arm))
     pods = tuple(scraped.ScrapedPod(arm.name, "a", 9.0, 500.0, 30.0) for arm in setup.arms)
@@ -157,6 +157,48 @@ def test_the_report_marks_only_missed_targets():
     assert row(text, "First burst: first scale-out") == ["20 s", "30 s", "**+10 s**", "no later"]
     assert row(text, "Pod-minutes")[:3] == ["10.3", "4.8", "0.47 x"]
     assert row(text, "Back at one pod after the second burst")[:3] == ["never", "0 s", "better"]
+
+
+def execution(seed, own_pods=1, keda_pods=1, **setup):
+    data = healthy(replace(SETUP, plan=replace(PLAN, seed=seed), **setup))
+    pods = changed(data.samples, OURS, 0, 201, pods=own_pods)
+    return replace(data, samples=changed(pods, KEDA, 0, 201, pods=keda_pods))
+
+
+def test_the_summary_shows_the_median_and_the_range_and_compares_within_each_execution():
+    executions = [execution(9, 9, 6), execution(7, 3, 12), execution(8, 6, 9)]
+    assert summary.problems(executions) == []
+    text = summary.markdown(executions)
+    assert row(text, "Figure") == ["KEDA", "Agentscaler", "Seed 7", "Seed 8", "Seed 9", "Target"]
+    assert row(text, "Pod-minutes") == [
+        "30.0 (20.0 to 40.0)",
+        "20.0 (10.0 to 30.0)",
+        "0.25 x",
+        "0.67 x",
+        "**1.50 x**",
+        "at most 0.75 x",
+    ]
+    assert row(text, "Failed runs")[:3] == ["0", "0", "equal"]
+
+
+def test_one_expensive_execution_does_not_move_the_median():
+    text = summary.markdown([execution(7, 3), execution(8, 3), execution(9, 30)])
+    assert row(text, "Pod-minutes")[1] == "10.0 (10.0 to 100.0)"
+
+
+@pytest.mark.parametrize(
+    ("others", "message"),
+    [
+        (list, "at least 3 executions"),
+        (lambda: [execution(9), execution(9)], "each with another seed"),
+        (lambda: [execution(9, commit="bbbb")], "differ in their commit"),
+        (lambda: [execution(9, baseline="bbbb")], "Only the default agents"),
+        (lambda: [replace(execution(9), cpu=cpu(lambda _: 1))], "the seed 9 is invalid"),
+    ],
+)
+def test_only_valid_executions_that_differ_in_their_seed_alone_are_summarized(others, message):
+    (problem,) = summary.problems([execution(7), execution(8), *others()])
+    assert message in problem
 
 
 def test_a_baseline_takes_the_place_of_the_work_tree_and_has_its_own_page():
