@@ -21,6 +21,7 @@ RELEASED = {
     "0.3.0": "03b747ec31eb66c2",
     "0.4.0": "6c5758b179444c69",
     "0.5.0": "ba660127aea57d3f",
+    "0.6.0": "c97a853a484380bd",
 }
 """The `fingerprint` of each release since 0.2.0. Add a line with each release, and never change one."""
 INTERFACE = (
