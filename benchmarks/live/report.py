@@ -41,7 +41,9 @@ class Row:
     target: float | None = None
 
     def cell(self, own: Figures) -> str:
-        value = self.value(own)
+        return self.format(self.value(own))
+
+    def format(self, value: float) -> str:
         return self.template.format(value) if math.isfinite(value) else "never"
 
     def comparison(self, own: Figures, keda: Figures) -> str:

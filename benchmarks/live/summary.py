@@ -55,8 +55,8 @@ def markdown(recordings: Sequence[Recording]) -> str:
         ),
         (
             "The columns KEDA and Agentscaler show the median, and the range in parentheses. "
-            "The column of a seed shows\nAgentscaler's value divided by KEDA's, within that execution. "
-            "A missed target is bold."
+            "The column of a seed compares\nAgentscaler with KEDA within that execution. "
+            'A missed target is bold, and "never" means not during the burst.'
         ),
         *(_table(agent, ordered) for agent in AGENTS),
     ]
@@ -68,6 +68,7 @@ def _rows(agent: Agent) -> list[Row]:
     return [
         Row("Pod-minutes", lambda f: f.pod_minutes, "{:.1f}", "ratio", POD_MINUTES_TARGETS[agent]),
         Row("First burst: p95", lambda f: f.bursts[0].runs.p95_seconds, "{:.1f} s", "ratio", first_target),
+        Row("First burst: first scale-out", lambda f: f.bursts[0].scale_out_seconds, "{:.0f} s", "difference", 0.0),
         Row("Second burst: p95", lambda f: f.bursts[1].runs.p95_seconds, "{:.1f} s", "ratio", second_target),
         Row("Failed runs", lambda f: f.runs.failed, relation="ratio"),
         Row(f"Runs delayed by more than {DELAY_SECONDS:.0f} s", lambda f: f.delayed, relation="ratio"),
@@ -97,7 +98,7 @@ def _line(row: Row, own_figures: Sequence[Figures], keda_figures: Sequence[Figur
 
 def _median_and_range(row: Row, executions: Sequence[Figures]) -> str:
     values = [row.value(execution) for execution in executions]
-    middle = row.template.format(median(values))
-    lowest = row.template.format(min(values))
-    highest = row.template.format(max(values))
+    middle = row.format(median(values))
+    lowest = row.format(min(values))
+    highest = row.format(max(values))
     return middle if lowest == highest else f"{middle} ({lowest} to {highest})"

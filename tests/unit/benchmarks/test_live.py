@@ -179,6 +179,7 @@ def test_the_summary_shows_the_median_and_the_range_and_compares_within_each_exe
         "at most 0.75 x",
     ]
     assert row(text, "Failed runs")[:3] == ["0", "0", "equal"]
+    assert row(text, "First burst: first scale-out")[:3] == ["never", "never", "equal"]
 
 
 def test_one_expensive_execution_does_not_move_the_median():
