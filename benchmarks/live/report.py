@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
 from benchmarks.live import validity
@@ -127,7 +127,7 @@ def _burst_rows(agent: Agent, index: int) -> Iterator[Row]:
     yield Row(f"{name}: first scale-out", lambda f: f.bursts[index].scale_out_seconds, "{:.0f} s", "difference", target)
 
 
-def _rows(agent: Agent) -> list[Row | P95Row]:
+def _rows(agent: Agent) -> Sequence[Row | P95Row]:
     if agent in OVERLOAD_AGENTS:
         return list(_overload_rows(agent))
     if agent == SDK:
@@ -144,6 +144,11 @@ def _rows(agent: Agent) -> list[Row | P95Row]:
             ),
             Row("Most pods", lambda f: f.peak_pods),
         ]
+    return burst_load_rows(agent)
+
+
+def burst_load_rows(agent: Agent) -> list[Row]:
+    """Return the rows of a default agent under the load with two bursts."""
     return [
         *_burst_rows(agent, 0),
         *_burst_rows(agent, 1),

@@ -13,9 +13,19 @@ from benchmarks.live import validity
 from benchmarks.live.analysis import DELAY_SECONDS, Figures, figures
 from benchmarks.live.arms import AGENTS, Agent, Arm, Scaler
 from benchmarks.live.recording import Recording
-from benchmarks.live.report import P95_TARGETS, POD_MINUTES_TARGETS, Row
+from benchmarks.live.report import Row, burst_load_rows
 
 PAGE = "live-seeds.md"
+
+TITLES = (
+    "Pod-minutes",
+    "First burst: p95",
+    "First burst: first scale-out",
+    "Second burst: p95",
+    "Failed runs",
+    f"Runs delayed by more than {DELAY_SECONDS:.0f} s",
+)
+"""The rows of an execution's report that the summary shows."""
 
 MIN_EXECUTIONS = 3
 """With fewer executions, a single unusual one would move the median."""
@@ -64,15 +74,8 @@ def markdown(recordings: Sequence[Recording]) -> str:
 
 
 def _rows(agent: Agent) -> list[Row]:
-    first_target, second_target = P95_TARGETS[agent]
-    return [
-        Row("Pod-minutes", lambda f: f.pod_minutes, "{:.1f}", "ratio", POD_MINUTES_TARGETS[agent]),
-        Row("First burst: p95", lambda f: f.bursts[0].runs.p95_seconds, "{:.1f} s", "ratio", first_target),
-        Row("First burst: first scale-out", lambda f: f.bursts[0].scale_out_seconds, "{:.0f} s", "difference", 0.0),
-        Row("Second burst: p95", lambda f: f.bursts[1].runs.p95_seconds, "{:.1f} s", "ratio", second_target),
-        Row("Failed runs", lambda f: f.runs.failed, relation="ratio"),
-        Row(f"Runs delayed by more than {DELAY_SECONDS:.0f} s", lambda f: f.delayed, relation="ratio"),
-    ]
+    rows_by_title = {row.title: row for row in burst_load_rows(agent)}
+    return [rows_by_title[title] for title in TITLES]
 
 
 def _table(agent: Agent, recordings: Sequence[Recording]) -> str:
