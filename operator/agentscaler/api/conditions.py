@@ -328,6 +328,10 @@ class Reason(StrEnum):
     """On `MetricsAvailable`. Prometheus has several copies of a pod's series. Copies from several jobs count once, and
     you can remove the extra jobs. Copies that differ in an unknown label inflate the load: add that label to the Helm
     value `prometheus.<name>.targetLabels`."""
+    UNCOUNTED_REQUESTS = "UncountedRequests"
+    """On `MetricsAvailable`, as a warning. The pods spend more time in other requests, such as GET streams, than in the
+    POST requests that count as runs. Idle streams need no action. If those requests are runs, select them in
+    `spec.signals.overrides`, or add `spec.gate`."""
     HISTOGRAM_SATURATED = "HistogramSaturated"
     """On `MetricsAvailable`. A latency or queue-wait quantile is above the highest histogram bucket, so its real value
     is unknown. Add higher buckets to the agent's histogram."""
