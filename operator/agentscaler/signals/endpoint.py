@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import partial
+from math import inf
 from typing import Final, Generic, TypeVar
 
 from agentscaler.signals.client import capabilities
@@ -72,6 +73,8 @@ class Backoff:
     until: float
     pause_seconds: float = FIRST_PAUSE_SECONDS
     repeated: bool = False
+    since: float = inf
+    """The time of the first failure, if the backoff is that of one query."""
 
     def failed_again(self, error: QueryError, now: float) -> None:
         """Double the pause, or use the server's Retry-After."""
@@ -223,6 +226,11 @@ class Endpoint:
         failing = self._failing.get(key)
         return failing is not None and not failing.repeated
 
+    def has_failed_for(self, key: object, seconds: float) -> bool:
+        """Return whether a query has been failing for at least this long."""
+        failing = self._failing.get(key)
+        return failing is not None and self._clock() - failing.since >= seconds
+
     def _limits(self, began: float) -> _Limits:
         timeout = self.server.timeout_seconds
         return _Limits(self._clock(), timeout, began, PASS_TIMEOUTS * timeout)
@@ -258,7 +266,7 @@ class Endpoint:
                 self._failing.pop(key, None)
             elif not isinstance(result, NotSent):
                 first = key not in self._failing
-                failing = self._failing.setdefault(key, Backoff(result, now))
+                failing = self._failing.setdefault(key, Backoff(result, now, since=now))
                 if not first or result.retry_after_seconds is not None:
                     failing.failed_again(result, now)
         self._forget(now)

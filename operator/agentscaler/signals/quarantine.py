@@ -2,6 +2,8 @@
 
 This is the only search. Signals, demand, cohorts, scrape intervals and history all use it, so a namespace that one of
 them has found costs the others no timeout.
+
+The cause can also be the cross-checks in a query. They are then suspended for the affected namespaces.
 """
 
 from __future__ import annotations
@@ -62,6 +64,8 @@ class Quarantine:
         """By subject: how many times as many parts a query needs that was too large, although no owner is."""
         self._paused: TTLCache[tuple[Hashable, str], bool] = TTLCache(inf, PAUSE_SECONDS, clock)
         """The subjects and namespaces of the searches that found nothing."""
+        self._unchecked: TTLCache[tuple[Hashable, str], bool] = TTLCache(inf, REMEMBERED_SECONDS, clock)
+        """The subjects and namespaces whose query succeeds only without its cross-checks."""
         self._random = random.Random(0)  # noqa: S311 (it only varies the pieces)
 
     @property
@@ -86,6 +90,19 @@ class Quarantine:
             parts = [frozenset(others)]  # Each part would read all namespaces.
         shared = [frozenset().union(*(others[namespace] for namespace in part)) for part in parts]
         return shared, list(by_namespace(apart).values())
+
+    def unchecked(self, subject: Hashable, namespaces: Collection[str]) -> set[str]:
+        """Return those of some namespaces for which the cross-checks of a query are suspended."""
+        return {namespace for namespace in namespaces if (subject, namespace) in self._unchecked}
+
+    def suspend_checks(self, subject: Hashable, namespaces: Collection[str], error: QueryError) -> None:
+        """Record that a query has failed with its cross-checks, and has succeeded without them."""
+        self._unchecked.update({(subject, namespace): True for namespace in namespaces})
+        message = (
+            "A query has failed on Prometheus server %s, and is now sent without its checks for impossible metrics. "
+            "Namespaces: %s. Error: %s"
+        )
+        _logger.warning(message, self._endpoint.server.name, ", ".join(sorted(namespaces)), error)
 
     async def search(self, query: SharedQuery, owners: Owners, error: QueryError, send: Send) -> Failures:
         """Get the result of a failed part for as many owners as possible, and quarantine those that are the cause.

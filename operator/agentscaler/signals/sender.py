@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final
 
-from agentscaler.signals.client.errors import QueryError, is_divisible
+from agentscaler.signals.client.errors import QueryError, is_divisible, is_rejected
 from agentscaler.signals.client.prometheus import PrometheusClient
 from agentscaler.signals.endpoint import Call, Endpoint, Owned, instant
 from agentscaler.signals.evaluation import rows
@@ -23,6 +23,11 @@ from agentscaler.signals.query.request import SignalRequest
 
 NO_NAMESPACE: Final = "-"
 """No namespace can have this name, so a query for it reaches the server's storage and selects nothing."""
+CHECKED_RETRY_SECONDS: Final = 30.0
+"""How long a query that the server has not rejected may fail before it is sent without its cross-checks.
+
+A shorter failure is bridged with the previous values, which were checked. That lasts for `continuity.LASTING_SECONDS`.
+"""
 
 Pending = tuple[asyncio.Task[None], ...]
 """The queries that an object still waits for."""
@@ -37,6 +42,8 @@ class _Part:
     shared: SharedQuery
     is_apart: bool = False
     """Whether only its own objects wait for it."""
+    instead_of: tuple[Hashable, QueryError] | None = None
+    """The subject and the error of the same query with cross-checks, if that has just failed."""
 
     @property
     def key(self) -> object:
@@ -130,12 +137,22 @@ class Sender:
 
     def _divided(self, queries: Iterable[tuple[Query, Collection[str]]]) -> list[_Part]:
         parts: list[_Part] = []
-        for query, namespaces in queries:
+        for query, namespaces in self._without_suspended_checks(queries):
             shared = SharedQuery(query.promql, partial(self._plan.dialect.can_narrow, query.promql))
             owners = [Owner(namespace, OVERRIDES if query.scope else "") for namespace in namespaces]
             together, alone = self._quarantine.divide(shared, owners, self._objects)
             parts += [_Part(query, each, shared, is_apart=bool(query.scope)) for each in together + alone]
         return parts
+
+    def _without_suspended_checks(
+        self, queries: Iterable[tuple[Query, Collection[str]]]
+    ) -> Iterator[tuple[Query, Collection[str]]]:
+        for query, namespaces in queries:
+            suspended = self._quarantine.unchecked(query.promql, namespaces) if query.unchecked else set()
+            if others := set(namespaces) - suspended:
+                yield query, others
+            if query.unchecked and suspended:
+                yield query.unchecked, suspended
 
     def _demand_parts(self, template: str) -> list[_Part]:
         shared = SharedQuery(external.row(template), lambda _: True)
@@ -185,10 +202,23 @@ class Sender:
                 return
             error = again
         for owners, why in (await self._quarantine.search(part.shared, part.owners, error, send)).items():
-            self._take(self._piece(part, owners), why)
+            await self._drop_checks_or_fail(self._piece(part, owners), why)
+
+    async def _drop_checks_or_fail(self, part: _Part, error: QueryError) -> None:
+        """Send a failed part without its cross-checks if they can be the cause. Otherwise store the error."""
+        unchecked = part.query.unchecked
+        is_lasting = is_rejected(error) or self._endpoint.has_failed_for(part.key, CHECKED_RETRY_SECONDS)
+        if unchecked is None or not is_divisible(error) or not is_lasting:
+            self._take(part, error)
+        elif unchecked.rows:  # A limit on the length can leave the checks in a query of their own.
+            parts = self._divided([(unchecked, namespaces_of(part.owners))])
+            await self._ask([replace(each, instead_of=(part.shared.subject, error)) for each in parts])
 
     def _take(self, part: _Part, result: rows.Rows | QueryError) -> None:
         recorded, namespaces = self._plan.recorded, namespaces_of(part.owners)
+        if part.instead_of and not isinstance(result, QueryError):
+            subject, error = part.instead_of
+            self._quarantine.suspend_checks(subject, namespaces, error)
         if recorded and part.query is recorded.query:
             self._of_rules.append((namespaces, result))
         elif part.query not in self._plan.slow:

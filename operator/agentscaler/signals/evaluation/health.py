@@ -183,9 +183,9 @@ def observe(
     if view.refused is not None:
         problems.append((view.refused.reason.value, f"Prometheus server {server}: {view.refused}."))
     problems += [
-        (reading.error.reason.value, f"Prometheus server {server}: {str(reading.error).rstrip('.')}.{_remedy(reading)}")
+        (error.reason.value, f"Prometheus server {server}: {str(error).rstrip('.')}.{_remedy(view, reading)}")
         for reading in readings
-        if reading.error is not None
+        if (error := reading.error) is not None
     ]
     problems += [
         (_REASONS[signals[name].health][0], _NO_DEMAND.format(field_name))
@@ -246,7 +246,7 @@ def _has_no_rows(view: View, reading: Reading) -> bool:
     return reading.scope == 0 and all(row not in view.rows[scope] for scope, row in reading.count_rows[:1])
 
 
-def _remedy(reading: Reading) -> str:
+def _remedy(view: View, reading: Reading) -> str:
     """Return the sentence that says how to fix a failed query, if the error itself does not."""
     if isinstance(reading.error, Unreachable):
         return " Check that the server is running and that the operator can reach its url."
@@ -257,7 +257,7 @@ def _remedy(reading: Reading) -> str:
     if reading.signal in _DEMAND_FIELDS and is_rejected(reading.error):
         return " Check spec.tuning.replicas.externalDemand.parameters, and the template."
     own = [source for source in reading.sources if source != PRESET] if reading.scope == 1 else []
-    if reading.error is None or reading.error.reason is not Reason.QUERY_REFUSED or not own:
+    if reading.error is None or reading.error.reason is not Reason.QUERY_REFUSED or not own or view.is_recognized:
         return ""
     names = {field: name for name, field in FIELDS.items()}
     return f" Correct {' or '.join(f'spec.signals.overrides.{names.get(source, source)}' for source in own)}."

@@ -28,6 +28,8 @@ class Item:
     promql: str
     optional: frozenset[str] = frozenset()
     """Those fields that an agent need not export."""
+    is_check: bool = False
+    """Whether the row only checks other rows, so that a query can do without it."""
 
     @property
     def needed(self) -> frozenset[str]:

@@ -51,6 +51,12 @@ class Query:
     """The demand template, if the query is for one."""
     objects: frozenset[tuple[str, str]] = frozenset()
     """The namespace and workload of each object that a demand query names."""
+    unchecked: Query | None = field(default=None, compare=False, repr=False)
+    """The same query without its cross-checks, if it has any. It is sent instead if they make the query fail.
+
+    The checks are part of the query that they check. They then take no slot, and a brief failure never leaves a value
+    without its check.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -355,4 +361,7 @@ def fitting(dialect: Dialect, items: list[Item]) -> list[list[Item]]:
 
 def _query(scope: int, items: Iterable[Item]) -> Query:
     chosen = list(items)
-    return Query(scope, frozenset(item.row for item in chosen), union([item.tagged for item in chosen]))
+    signals = [item for item in chosen if not item.is_check]
+    unchecked = _query(scope, signals) if len(signals) < len(chosen) else None
+    promql = union([item.tagged for item in chosen])
+    return Query(scope, frozenset(item.row for item in chosen), promql, unchecked=unchecked)

@@ -106,14 +106,18 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 def checked_load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """Build the rows for the load, and the row that shows whether its gauge leaks."""
-    return load(m, d, wanted) + (cross_checks.in_flight_floor(m, d) if wanted.ungated_windows else [])
+    return load(m, d, wanted) + _as_checks(cross_checks.in_flight_floor(m, d) if wanted.ungated_windows else [])
 
 
 def checked_rates(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """Build the rows for the completion rates, and those that show whether their counters can be trusted."""
     jumps = cross_checks.jumping_pods(m, d) if wanted.ungated_windows else []
     unseen = cross_checks.unseen_runs(m, d) if wanted.has_recognized_metrics else []
-    return _only("rates")(m, d, wanted) + jumps + unseen
+    return _only("rates")(m, d, wanted) + _as_checks(jumps + unseen)
+
+
+def _as_checks(items: list[Item]) -> list[Item]:
+    return [replace(item, is_check=True) for item in items]
 
 
 @along
