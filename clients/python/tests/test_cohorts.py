@@ -212,3 +212,16 @@ def test_a_longer_horizon_keeps_the_runs_that_are_not_due_and_a_shorter_one_drop
     check(cohorts, {})
     clock.now += 51
     check(cohorts, expected)
+
+
+async def test_an_observed_run_is_load_that_takes_no_worker(tmp_path: Path) -> None:
+    async with Runtime(settings_directory=tmp_path) as runtime:
+        value = runtime.metrics.registry.get_sample_value
+        finished = runtime.observe_run()
+        discarded = runtime.observe_run()
+        assert (value("agent_inflight_requests"), runtime.running) == (2, 0)
+        finished.finish(7.0)
+        discarded.discard()
+        assert value("agent_inflight_requests") == 0
+        assert value("agent_request_duration_seconds_count", {"status": "success"}) == 1
+        assert value("agent_request_duration_seconds_sum", {"status": "success"}) == 7.0

@@ -80,6 +80,29 @@ class Run:
         return self._abandoned
 
 
+class ObservedRun:
+    """A run that counts as load, but holds no worker. End it with one call of `finish` or `discard`."""
+
+    __slots__ = ("_admitted", "_metrics", "_open_runs")
+
+    def __init__(self, metrics: Metrics, open_runs: set["ObservedRun"], running_elsewhere: int) -> None:
+        self._metrics = metrics
+        self._open_runs = open_runs
+        self._admitted = metrics.cohorts.start(running_elsewhere)
+        open_runs.add(self)
+
+    def finish(self, seconds: float, *, failed: bool = False) -> None:
+        """Record the run. The caller states its duration, because an observer notices the start and the end late."""
+        self._open_runs.remove(self)
+        self._metrics.count_run("error" if failed else "success", seconds)
+        self._metrics.cohorts.finish(self._admitted._replace(at=time.monotonic() - seconds), succeeded=not failed)
+
+    def discard(self) -> None:
+        """End the load without recording a run, because no work has shown."""
+        self._open_runs.remove(self)
+        self._metrics.cohorts.finish(self._admitted, succeeded=False)
+
+
 class Runtime:
     """The concurrency limit, cache, circuit breaker and memory admission check of one agent process.
 
@@ -181,6 +204,8 @@ class Runtime:
             may_start=lambda *running: may_start() and self._gate.may_start(*running),
         )
         self._limiter.lane.extra_runs = self._settings.workers.max_extra_runs
+        self._observed_runs: set[ObservedRun] = set()
+        self.metrics.follow(self.metrics.inflight, lambda: self.running + self.observed_runs)
         directory = settings_directory or os.environ.get(SETTINGS_DIRECTORY_VARIABLE) or SETTINGS_DIRECTORY
         self._file = SettingsFile(Path(directory), self._settings, self.metrics)
 
@@ -201,8 +226,13 @@ class Runtime:
 
     @property
     def running(self) -> int:
-        """The number of runs in flight."""
+        """The number of runs in flight that hold a worker."""
         return self._limiter.running
+
+    @property
+    def observed_runs(self) -> int:
+        """The number of runs in flight that `observe_run` has started."""
+        return len(self._observed_runs)
 
     @property
     def limiter(self) -> WorkerLimiter:
@@ -338,6 +368,11 @@ class Runtime:
             self._limiter.lane.untimed_runs -= 1
             self._limiter.release(client)
 
+    def observe_run(self) -> ObservedRun:
+        """Start to measure a run that a proxy does not limit. It delays neither other runs nor `wait_drained`."""
+        self.metrics.queue_wait.observe(0.0)
+        return ObservedRun(self.metrics, self._observed_runs, self._running_elsewhere)
+
     def should_close_connection(self, run: Run) -> bool:
         """Return whether the response to this run should carry `Connection: close`.
 
@@ -470,7 +505,8 @@ class Runtime:
         self._gate.measure(running)
         self._limiter.tick()
         is_passing = self._limiter.lane.is_passing
-        self.metrics.open_calls.sample(self.running, self._running_elsewhere, has_quick_request=is_passing)
+        own_runs = self.running + self.observed_runs
+        self.metrics.open_calls.sample(own_runs, self._running_elsewhere, has_quick_request=is_passing)
         self.metrics.refresh()
         self.metrics.share_cohorts()
         shut_since = self._gate.shut_since
