@@ -335,8 +335,8 @@ spec:
                       using the port number. Otherwise the gate takes over only the port''s name, and Services must use that
                       name as targetPort. Effective default: none.'
                   runs:
-                    description: Selects the requests that count as runs. Other requests are forwarded at once and are not
-                      counted.
+                    description: Selects the requests that wait for a worker and count as runs. Other requests are forwarded
+                      at once. Of those, only an event stream over GET counts as a run, while it is active.
                     type: object
                     properties:
                       methods:

@@ -219,9 +219,10 @@ async def socketio_jobs() -> None:
     import socketio
 
     transport = SCENARIO.removeprefix("socketio-")
+    transports = ["polling", "websocket"] if transport == "upgrade" else [transport]
     prompt = "A message of more than 64 bytes, which the gate cannot mistake for a heartbeat."
     clients = [socketio.AsyncClient(reconnection=False, request_timeout=90) for _ in NAMES]
-    await asyncio.gather(*(each.connect(URL, transports=[transport], wait_timeout=90) for each in clients))
+    await asyncio.gather(*(each.connect(URL, transports=transports, wait_timeout=90) for each in clients))
     (DIRECTORY / "connected").touch()
     while not (DIRECTORY / "start").exists():
         await asyncio.sleep(0.05)
@@ -231,7 +232,28 @@ async def socketio_jobs() -> None:
     await asyncio.Event().wait()  # the idle sockets stay open
 
 
+async def event_source_runs() -> None:
+    """Keep an idle stream open. Finish one run, and then start the others. Close each at `done`, as a page does."""
+    import httpx
+
+    async with httpx.AsyncClient(base_url=URL, timeout=None, headers={"Accept": "text/event-stream"}) as http:
+
+        async def run(name: str) -> None:
+            async with http.stream("GET", "/chat", params={"name": name}) as response:
+                async for line in response.aiter_lines():
+                    if line == f"data: {name}":
+                        return
+            raise AssertionError(f"The stream of {name} has ended without its result.")
+
+        async with http.stream("GET", "/notifications"):
+            await run("first")
+            await asyncio.gather(*map(run, NAMES))
+            (DIRECTORY / "received").touch()
+            await asyncio.Event().wait()
+
+
 SCENARIOS = {
+    "event-source": event_source_runs,
     "mcp-elicitation": mcp_elicitation,
     "mcp": mcp_calls,
     "mcp-sse": mcp_calls,
@@ -248,6 +270,7 @@ SCENARIOS = {
     "langgraph-join": langgraph_runs,
     "langgraph-poll": langgraph_runs,
     "socketio-polling": socketio_jobs,
+    "socketio-upgrade": socketio_jobs,
     "socketio-websocket": socketio_jobs,
 }
 asyncio.run(SCENARIOS[SCENARIO]())

@@ -108,7 +108,46 @@ def serve_socketio() -> None:
     uvicorn.run(socketio.ASGIApp(server), port=PORT)
 
 
+def serve_event_source() -> None:
+    """Serve runs over GET with four slots, and an idle stream. Further runs wait silently after their headers."""
+    import asyncio
+    import time
+    from collections.abc import AsyncIterator
+
+    from fastapi import FastAPI
+    from sse_starlette import EventSourceResponse
+
+    app = FastAPI()
+    slots = asyncio.Semaphore(4)
+
+    @app.get("/chat")
+    async def chat(name: str) -> EventSourceResponse:
+        async def events() -> AsyncIterator[dict[str, str]]:
+            async with slots:
+                if name != "first":
+                    await job(name)
+                for _ in range(15):
+                    await asyncio.sleep(0.1)
+                    yield {"data": "hi"}
+            yield {"event": "done", "data": name}
+
+        return EventSourceResponse(events(), ping=1)
+
+    @app.get("/notifications")
+    async def notifications() -> EventSourceResponse:
+        async def events() -> AsyncIterator[dict[str, str]]:
+            yield {"event": "connected", "data": "{}"}
+            while True:
+                await asyncio.sleep(1)
+                yield {"event": "heartbeat", "data": str(time.time())}
+
+        return EventSourceResponse(events(), ping=1)
+
+    uvicorn.run(app, port=PORT)
+
+
 SERVERS = {
+    "event-source": serve_event_source,
     "mcp": serve_mcp,
     "mcp-sse": serve_mcp,
     "mcp-stateless": serve_stateless_mcp,

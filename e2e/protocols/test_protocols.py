@@ -28,6 +28,7 @@ def test_control_messages_pass_while_all_workers_are_busy(pod: Pod, server: str,
     pod.wait(lambda: not pod.client.alive, "the client has all results")
     assert pod.client.returncode == 0, pod.client.log.read_text()
     assert pod.metric("agent_queue_wait_seconds_count") == runs
+    assert pod.metric("agent_early_responses_total") == 0
 
 
 @pytest.mark.parametrize(
@@ -47,6 +48,8 @@ def test_a_drain_loses_no_job(pod: Pod, server: str, client: str, jobs: int) -> 
     in_background = server != "mcp"
     assert (pod.drain(jobs) > 0) == in_background
     assert pod.metric("agent_early_responses_total") == (jobs if in_background else 0)
+    if server == "mcp":  # the session's idle GET stream has added no run
+        assert pod.metric('agent_requests_total{status="success"}') == jobs
 
 
 def test_adk_runs_are_limited_counted_and_drained(pod: Pod) -> None:
@@ -67,7 +70,7 @@ def test_a_drain_waits_for_a_silent_run_that_a_langgraph_command_started(pod: Po
     pod.drain(jobs, within_seconds=UNSEEN_SECONDS)
 
 
-@pytest.mark.parametrize("transport", ["polling", "websocket"])
+@pytest.mark.parametrize("transport", ["polling", "websocket", "upgrade"])
 def test_idle_socketio_clients_hold_no_worker_and_a_drain_loses_no_job(pod: Pod, transport: str) -> None:
     clients = WORKERS + 4
     pod.start("socketio", f"socketio-{transport}", clients)
@@ -76,3 +79,16 @@ def test_idle_socketio_clients_hold_no_worker_and_a_drain_loses_no_job(pod: Pod,
     (pod.directory / "start").touch()
     pod.wait_for_files("started-*", clients)
     pod.drain(clients, within_seconds=2 * QUIET_SECONDS)
+    assert pod.metric("agent_early_responses_total") == 0
+
+
+def test_get_streams_are_load_while_they_wait_inside_the_agent_and_a_drain_loses_none(pod: Pod) -> None:
+    jobs = WORKERS + 4
+    pod.start("event-source", "event-source", jobs)
+    pod.wait_for_files("started-*", 4)
+    pod.wait(lambda: pod.metric("agent_inflight_requests") == jobs, "all streams but the idle one are load")
+    assert pod.metric("agent_queue_depth") == 0
+    pod.drain(jobs, within_seconds=WAIT_TIMEOUT_SECONDS)
+    assert pod.metric('agent_requests_total{status="success"}') == 1 + jobs
+    assert pod.metric('agent_request_duration_seconds_bucket{le="1.0",status="success"}') == 0
+    assert pod.metric('agent_requests_total{status="error"}') == 0

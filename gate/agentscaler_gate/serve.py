@@ -124,6 +124,7 @@ async def serve(options: Options) -> None:
     agent = None if options.listen is None else Agent(options.agent, options.pod_ips, options.trusted_proxies)
     runtime = _build_runtime(options, agent)
     work = Work(runtime.metrics.registry, lambda: runtime.running)
+    work.background.active_streams = lambda: runtime.observed_runs
     terminating = asyncio.Event()
     for stop_signal in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(stop_signal, terminating.set)

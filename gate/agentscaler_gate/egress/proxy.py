@@ -165,7 +165,7 @@ class EgressProxy:
 
             async def send(recipient: Recipient) -> web.StreamResponse:
                 """Forward the call. The cache calls this only if it has no response to reuse."""
-                if self._runtime.running == 0:
+                if self._runtime.running + self._runtime.observed_runs == 0:
                     self._metrics.outside_runs.inc()
                 hold = Hold(self.holds, request, body, provider, target=target, timeout=timeout, limits=limits)
                 destination = Destination(self._session, upstream, url, self._follow_ups, self._timeout_seconds)

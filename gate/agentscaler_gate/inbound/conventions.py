@@ -12,7 +12,7 @@ agent continues after its response. Each protocol has its own way to deliver the
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from agentscaler_runtime.json_rpc import Message
@@ -39,6 +39,11 @@ _A2A_STREAM_METHODS: Final = frozenset(
     {"message/stream", "tasks/resubscribe", "SendStreamingMessage", "SubscribeToTask"}
 )
 """The JSON-RPC methods of A2A that stream the updates of a task."""
+
+
+def is_compressed(headers: Mapping[str, str]) -> bool:
+    """Return whether a body is compressed. Servers state `identity` or `none` to keep proxies from compressing one."""
+    return headers.get("Content-Encoding", "identity") not in ("identity", "none")
 
 
 def is_a2a_stream(path: str, messages: Sequence[Message]) -> bool:

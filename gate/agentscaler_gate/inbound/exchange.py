@@ -53,6 +53,8 @@ class Exchange:
     """Whether the request needs a worker, unless it passes the queue as a quick request."""
     can_idle: bool = False
     """Whether the request opens a WebSocket or a subscription, which is a run only while it is active."""
+    may_stream: bool = False
+    """Whether the request is a GET that is no run, and counts as load if it turns out to be an active event stream."""
     route: str = ""
     """The path of a run, without the IDs in it."""
     timed: Timed | None = None

@@ -27,6 +27,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, NamedTuple
 
 from agentscaler_gate.inbound import conventions
+from agentscaler_gate.inbound.event_streams import EventStream
 from agentscaler_gate.protocols import jobs
 from agentscaler_gate.protocols.events import Event, Events, is_heartbeat
 from agentscaler_gate.protocols.sse_sessions import SseSession, response_in, session_key
@@ -61,11 +62,13 @@ class Progress:
     Attributes:
         abandoned: Whether the request is a run whose client is known to have left before the result.
         outcome: Reads the response to a run, to find a failure that has status 200. The relay sets it.
+        event_stream: Counts a GET request as load while it is an active event stream. The proxy sets it.
     """
 
     def __init__(self, work: Work, sessions: dict[str, SseSession], target: str, close: Callable[[], None]) -> None:
         self.abandoned = False
         self.outcome: Outcome | None = None
+        self.event_stream: EventStream | None = None
         self._work = work
         self._sse_sessions = sessions
         self._close_connection = close
@@ -129,8 +132,9 @@ class Progress:
             return self._streamed_session.session.unanswered
         if not self._is_stream:  # an ordinary request, such as a download, is work until it ends
             return 1
-        # Any other stream is work if its protocol promises a result, or if it has recently carried an event.
-        return self._awaits_result or now < self._last_event_at + QUIET_SECONDS
+        # Any other stream is work if it is load, if its protocol promises a result, or if it has had a recent event.
+        is_load = self.event_stream is not None and self.event_stream.is_active
+        return is_load or self._awaits_result or now < self._last_event_at + QUIET_SECONDS
 
     def close(self) -> None:
         """Close the connection if it is an idle stream or an idle WebSocket."""
@@ -174,10 +178,12 @@ class Progress:
         """Record the response headers, and choose how to read the body. `local` is False if another pod sent them."""
         self._status = status
         self._is_from_local_agent = local
+        if self.event_stream is not None:
+            self.event_stream.responded(status, headers)
         if self._posts_to_polling_session and 400 <= status < 500:  # the agent does not know the session
             self._work.polling.forget(self._target)
         media_type = headers.get("Content-Type", "").partition(";")[0].strip().lower()
-        is_uncompressed = "Content-Encoding" not in headers
+        is_uncompressed = not conventions.is_compressed(headers)
         if media_type == conventions.EVENT_STREAM_TYPE or conventions.OTHER_STREAM_TYPES.fullmatch(media_type):
             self._stream_began(can_parse_events=media_type == conventions.EVENT_STREAM_TYPE and is_uncompressed)
         elif media_type.endswith("json") and is_uncompressed and status < 300:
@@ -199,6 +205,8 @@ class Progress:
         """Examine a chunk of the response body. This runs for every chunk of every stream, so keep it cheap."""
         if self.outcome is not None:
             self.outcome.feed(chunk)
+        if self.event_stream is not None:
+            self.event_stream.read(chunk)
         if self._polled_session is not None:
             self._polled_bytes += len(chunk)  # only its size distinguishes a message from a heartbeat
         elif self._event_parser is not None:
@@ -211,6 +219,11 @@ class Progress:
             self._last_event_at = self._work.clock()
 
     def _on_event(self, event: Event) -> None:
+        if self.event_stream is not None:
+            self.event_stream.event(event)
+        self._follow_protocol(event)
+
+    def _follow_protocol(self, event: Event) -> None:
         """Examine one server-sent event, according to the protocol of the stream."""
         if self._messages and not self._is_a2a:  # the result of an MCP call can be a task that continues
             self._jobs_in_events = jobs.jobs_in(event.data) or self._jobs_in_events
@@ -240,6 +253,8 @@ class Progress:
 
     def completed(self) -> None:
         """Record that the agent has sent the whole response."""
+        if self.event_stream is not None:
+            self.event_stream.completed()
         named_jobs = self._jobs_in_events if self._json_body is None else jobs.jobs_in(bytes(self._json_body))
         self._report_jobs(named_jobs)
         if not 200 <= self._status < 300 or self._sent_at is None:

@@ -9,10 +9,12 @@ agent, and streams the response to the client.
 
 Example: all workers of a pod are busy, and three requests arrive. `POST /chat` is a run, and waits. A GET request
 passes at once. So does a POST whose JSON-RPC body only cancels an earlier call, because it is a control message.
+If the GET request opens an event stream, it counts as load while that stream is active (see `event_streams.py`).
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import nullcontext
 
@@ -21,6 +23,7 @@ from aiohttp import web
 from agentscaler_gate import standby_messages
 from agentscaler_gate.client_id import client_id
 from agentscaler_gate.inbound.cancellations import Cancellations
+from agentscaler_gate.inbound.event_streams import EventStreams
 from agentscaler_gate.inbound.exchange import Exchange
 from agentscaler_gate.inbound.nested import NestedRuns
 from agentscaler_gate.inbound.overload import Overload
@@ -30,7 +33,7 @@ from agentscaler_gate.inbound.runner import Runner, close_if_draining
 from agentscaler_gate.peers.readiness import is_probe
 from agentscaler_gate.peers.session_keys import names_sse_session
 from agentscaler_gate.peers.sessions import Sessions
-from agentscaler_gate.protocols.quiet import QuietRequests
+from agentscaler_gate.protocols.quiet import Quiet, QuietRequests
 from agentscaler_gate.protocols.upgrade import is_websocket
 from agentscaler_gate.transport.agent import Agent
 from agentscaler_gate.transport.request_body import RequestBody
@@ -79,6 +82,7 @@ class InboundProxy:
         self._sessions = sessions
         self._caller_header = caller_header
         self._cancellations = Cancellations()
+        self._event_streams = EventStreams(runtime, work.clock)
         self._quiet_requests = QuietRequests(ignored_paths)
         self._activity = Activity(runtime.metrics.registry, work, sessions.may_be_live)
         self._overload = Overload(runtime, work, lambda: agent.listens)
@@ -117,13 +121,16 @@ class InboundProxy:
             if may_be_run:
                 exchange.messages = await exchange.body.messages(mcp=names_sse_session(request.raw_path))
             messages = exchange.messages
+            quiet = self._quiet_requests.kind(request.method, request.path, request.headers, messages)
             if is_probe(request.method, request.headers):
                 self._quiet_requests.probed(request.path)  # other requests to this path are health checks too
-            elif self._quiet_requests.kind(request.method, request.path, request.headers, messages) is None:
+            elif quiet is None:
                 # *Quiet* requests, such as health checks, let the service scale to zero. This is not one of them.
                 counts_as_use = True
                 self._activity.began()
             exchange.is_run = known_run or (may_be_run and not json_rpc.only_control(messages))
+            is_plain_get = request.method == "GET" and not is_socket and not exchange.is_run
+            exchange.may_stream = is_plain_get and quiet is not Quiet.CHECK
             progress.classified(messages, is_run=exchange.is_run)
             exchange.session = self._sessions.of_request(request.headers, request.raw_path, messages)
             exchange.client = client_id(request.headers, self._caller_header)
@@ -170,4 +177,26 @@ class InboundProxy:
             self._cancellations.apply(exchange.session, exchange.messages)
         is_readiness_probe = is_probe(exchange.request.method, exchange.request.headers)
         with self._overload.probes.probe(exchange.upstream_status) if is_readiness_probe else nullcontext():
+            if exchange.may_stream:
+                return close_if_draining(self._runtime, await self._transfer_possible_stream(exchange, relay))
             return close_if_draining(self._runtime, await relay.transfer(exchange))
+
+    async def _transfer_possible_stream(self, exchange: Exchange, relay: AgentRelay) -> web.StreamResponse:
+        """Transfer a GET request, and count it as load while it is an active event stream.
+
+        A gate that forwards the request to a peer does not get here, so only the agent's own gate counts the stream.
+        """
+        request = exchange.request
+        stream = self._event_streams.opened(request.raw_path, request.headers.get("Accept", ""))
+        exchange.progress.event_stream = stream
+        try:
+            result = await relay.transfer(exchange)
+        except asyncio.CancelledError:  # the client has disconnected
+            stream.ended(exchange.upstream_status())
+            raise
+        else:
+            stream.ended(result.status)
+            return result
+        finally:
+            stream.close()
+            exchange.progress.event_stream = None

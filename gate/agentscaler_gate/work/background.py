@@ -47,6 +47,8 @@ class BackgroundRuns:
     def __init__(self, running: Callable[[], int], clock: Callable[[], float]) -> None:
         self._running = running
         self._clock = clock
+        self.active_streams: Callable[[], int] = lambda: 0
+        """Returns the number of event streams over GET that count as load."""
         self._sequence = count()
         """Numbers runs and calls together, in the order in which they start."""
         self._run_numbers: dict[object, int] = {}
@@ -91,7 +93,9 @@ class BackgroundRuns:
         holds 5 and 3. When the 5 leaves the window, the estimate falls to 3.
         """
         now = self._clock()
-        current = self._unexplained_calls()
+        # An active stream is load already, so it explains a call. It explains only one, because it can be the stream of
+        # a session with many jobs.
+        current = max(self._unexplained_calls() - self.active_streams(), 0)
         peaks = self._peaks
         while peaks and peaks[-1].calls <= current:
             peaks.pop()

@@ -78,7 +78,7 @@ IDLE_SECONDS = 900
 
 
 class GateRuns(Model):
-    """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
+    """Selects the requests that wait for a worker and count as runs."""
 
     methods: (
         Annotated[
@@ -197,7 +197,8 @@ class Gate(Model):
     agent's port and moves the agent to another one, so clients and Services can keep using the port number. Otherwise
     the gate takes over only the port's name, and Services must use that name as targetPort. Effective default: none."""
     runs: GateRuns | None = None
-    """Selects the requests that count as runs. Other requests are forwarded at once and are not counted."""
+    """Selects the requests that wait for a worker and count as runs. Other requests are forwarded at once. Of those,
+    only an event stream over GET counts as a run, while it is active."""
     queue_size: Annotated[int, Field(ge=0, le=100_000)] | None = None
     """Maximum number of runs that wait for a worker in each pod. Further runs get status 503.
     Effective default: 100, or as many runs as the pod starts in 30 seconds, up to 1000."""

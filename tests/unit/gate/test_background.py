@@ -55,3 +55,12 @@ def test_calls_between_two_scrapes_count_until_the_peak_expires() -> None:
         assert pod.work.background.estimate() == 1
     pod.now += PEAK_SECONDS
     assert pod.work.background.estimate() == 0
+
+
+def test_an_active_event_stream_explains_one_call() -> None:
+    pod = Pod()
+    pod.work.background.active_streams = lambda: 2
+    with calls(pod, 1):
+        assert pod.work.background.estimate() == 0
+    with calls(pod, 5):
+        assert pod.work.background.estimate() == 3
