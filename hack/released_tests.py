@@ -37,12 +37,12 @@ _OUTCOME_TEST: Final = "test_outcome.py::test_the_end_of_a_response_decides_howe
 _UNMARKED_TOOL_ERROR: Final = "It counts an isError as a failure that no SDK has marked as a tool's crash."
 
 RELEASES: Final = (
-    Release("0.4.0", "349383e49d412dd924d4f355b8f87ace83872bda"),
     Release(
         "0.5.0",
         "001fee956425c4ae79fec4f372fd19d658429e16",
         {f"{_OUTCOME_TEST}[{case}]": _UNMARKED_TOOL_ERROR for case in ("MCP", "long MCP error", "invalid MCP result")},
     ),
+    Release("0.6.0", "14663161eae249cb2ea0f9a2854222dfaebf7005"),
 )
 
 
