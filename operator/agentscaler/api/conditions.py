@@ -40,8 +40,8 @@ class ConditionType(StrEnum):
     CONFLICT = "Conflict"
     """True when something else also controls the replica count. The operator then never scales in."""
     OBJECTIVES_MET = "ObjectivesMet"
-    """False when an objective in `spec.objectives` is missed by more than chance explains. It does not affect
-    `Ready`."""
+    """False when an objective in `spec.objectives` is missed by more than chance explains. Unknown until the operator
+    has seen a run, and while it cannot measure the work. It does not affect `Ready`."""
     OBJECTIVE_UNREACHABLE = "ObjectiveUnreachable"
     """True when more pods cannot meet the latency SLO: runs are too slow without waiting, or added pods did not
     help."""
@@ -231,7 +231,9 @@ class Reason(StrEnum):
     NO_RUNS_YET = "NoRunsYet"
     """On `MetricsAvailable` (False). Prometheus scrapes the pods, but their exporter creates its series only with the
     first run, and nothing else shows whether they are idle. The object is Ready, and keeps its pods. If it has served
-    runs, check `spec.framework` and `spec.signals.overrides`."""
+    runs, check `spec.framework` and `spec.signals.overrides`. On `ObjectivesMet` (Unknown), `ScalingLimited` (True) and
+    decisions, the operator has never seen a run of this service, so it keeps the pods that it found. The message of
+    `ObjectivesMet` names the remedy."""
     SIGNALS_INVALID = "SignalsInvalid"
     """On `MetricsAvailable` and `Ready`. A required metric has an impossible value, or contradicts another metric.
     The message names the metric or the likely cause. Check the exporter and the override."""
@@ -457,7 +459,9 @@ class Reason(StrEnum):
     """On `ScalingLimited` (True). There are more pods than `spec.gate.maxConcurrentCalls`. Each pod may always make one
     call, so the total can exceed the limit. Lower `spec.tuning.replicas.max` or raise the limit."""
     BOUNDED_MIN = "BoundedMin"
-    """On decisions. A setting is held at its `min` in `spec.tuning`. Lower the minimum to allow further reductions."""
+    """On decisions. A setting is held at its `min` in `spec.tuning`. Lower the minimum to allow further reductions. On
+    `ScalingLimited` (True), an adopted workload keeps the pods that the operator found. Set `spec.tuning.replicas.min`
+    to allow fewer."""
     BOUNDED_MAX = "BoundedMax"
     """On decisions, a setting is held at its `max` in `spec.tuning`. On `ScalingLimited` (True), the load needs more
     replicas than `spec.tuning.replicas.max`. Raise the maximum to allow more capacity. An adopted workload that exceeds
@@ -511,6 +515,10 @@ class Reason(StrEnum):
     it cannot help."""
     NO_DATA = "NoData"
     """On `ObjectivesMet` (Unknown). An objective cannot be measured. The message names the remedy."""
+    WORK_NOT_VISIBLE = "WorkNotVisible"
+    """On `ObjectivesMet` (Unknown), `ScalingLimited` (True) and decisions. The agent works after its responses without
+    `spec.gate.providers`, or its runs have abruptly stopped completing. The operator removes no pod while that work is
+    missing from the load. The message of `ObjectivesMet` names the remedy."""
     SERVICE_TIME = "ServiceTime"
     """On `ObjectiveUnreachable` (True). More pods do not help. Either runs take longer than `spec.objectives.latency`
     allows even without waiting, or the operator has added pods and the miss did not shrink. The message says which.

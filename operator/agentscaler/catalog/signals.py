@@ -110,8 +110,14 @@ CATALOGUE: Final[Mapping[S, Source]] = {
         about="share of `agent_queue_wait_seconds` above the objective's target over `W`. If no bucket ends at "
         "the target, it is unknown, and headroom is learned from `queueWait`",
     ),
-    S.LATENCY: Source("seconds", about='quantile of `agent_request_duration_seconds{status="success"}` over `W`'),
-    S.ERROR_RATIO: Source("0..1", about='share of `agent_requests_total{status="error"}` over `W`; 0 if it is absent'),
+    S.LATENCY: Source(
+        "seconds",
+        about='quantile of `agent_request_duration_seconds{status="success"}` over `W`, without quick requests',
+    ),
+    S.ERROR_RATIO: Source(
+        "0..1", about='share of the runs in `agent_requests_total{status="error"}` over `W`; 0 if that is absent'
+    ),
+    S.RUN_SHARE: Source("0..1", about="share of the requests over `W` that are runs; absent if none was quick"),
     S.SERVICE_TIME: Source("seconds", window=600, past=True, about="(sum of durations - sum of waits) / ended runs"),
     S.CACHE_HIT_RATIO: Source("0..1", window=300, about="hits / (hits + misses)"),
     S.IN_FLIGHT: Source("runs", "in_flight", query="running", past=True, about="or [derived](#derived-concurrency)"),

@@ -51,6 +51,7 @@ def to_policy(spec: AgentDeploymentSpec) -> Policy:
         paused_scale_in=_set(spec.paused_scale_in),
         paused_scale_out=_set(spec.paused_scale_out),
         has_short_queue=queue_size is not None and queue_size < DEFAULT_QUEUE_SIZE,
+        has_inbound_gate=spec.gate is not None and spec.gate.inbound is not False,
     )
 
 

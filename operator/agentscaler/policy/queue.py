@@ -53,7 +53,9 @@ def completed(policy: Policy, spec: AgentDeploymentSpec, preset: Preset) -> Poli
     settings = (SettingName.CACHE, SettingName.CIRCUIT_BREAKER) if is_plain and preset.adapter is None else ()
     return replace(
         policy,
-        replicas=replace(policy.replicas, queue=queue, assumed_max=_assumed_max(policy, spec)),
+        replicas=replace(
+            policy.replicas, queue=queue, assumed_max=_assumed_max(policy, spec), is_min_unstated=_is_min_unstated(spec)
+        ),
         jobs=JobPolicy(bool(jobs.finish_on_sigterm), jobs.max_duration_seconds) if jobs else JobPolicy(),
         counts_runs="requests" in overrides or not has_no_counter,
         unconfirmed=tuple(name for name in settings if getattr(spec.tuning, to_snake(name), None) is None),
@@ -65,6 +67,12 @@ def _assumed_max(policy: Policy, spec: AgentDeploymentSpec) -> int | None:
     replicas = spec.tuning.replicas if spec.tuning is not None else None
     is_stated = replicas is not None and (replicas.max is not None or bool(replicas.schedules))
     return None if is_stated or spec.scale_target_ref is None else policy.replicas.max
+
+
+def _is_min_unstated(spec: AgentDeploymentSpec) -> bool:
+    """Return whether the default minimum applies to a workload that had its size before the operator came."""
+    replicas = spec.tuning.replicas if spec.tuning is not None else None
+    return spec.scale_target_ref is not None and (replicas is None or replicas.min is None)
 
 
 def _pod_metrics(spec: AgentDeploymentSpec, preset: Preset, *, named: bool) -> PodMetrics:

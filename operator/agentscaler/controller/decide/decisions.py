@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from agentscaler.api.conditions import ConditionType, Reason, find_condition
 from agentscaler.controller.decide import scale_in
 from agentscaler.controller.decide.pod_loads import loads_of
 from agentscaler.controller.status.facts import Inputs, Outcome
@@ -47,11 +48,24 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     if state.manual_replicas is None and is_owned and 0 < target.replicas < resolved.policy.replicas.manual:
         # A busy operator postpones the first status, so spec.replicas may have been raised before it was recorded.
         state = replace(state, manual_replicas=target.replicas)
+    if not state.has_seen_run and state.found_replicas is None and _was_held(record):
+        state = replace(state, found_replicas=target.replicas)
     if settings is not None:
         # Use the last requested replica count. A different live count means that someone else has changed it.
         requested = state.settings.replicas if state.settings is not None else target.replicas
         settings = replace(settings, replicas=requested, calls=None)
     tracked.state = restore(resolved.policy, target, history, state, applied=settings)
+
+
+def _was_held(record: AgentDeploymentRecord) -> bool:
+    """Return whether the last operator removed no pod of an object, because it distrusted the object's metrics.
+
+    Objects of releases without the floor get none. But those releases had checks that the floor replaces, such as one
+    for implausibly short runs. An object that such a check has held would otherwise lose its pods in the upgrade.
+    """
+    stored_conditions = record.status.get("conditions") or ()
+    metrics = find_condition(stored_conditions, ConditionType.METRICS_AVAILABLE, Reason.SIGNALS_FRESH)
+    return metrics is not None and metrics.reason in {Reason.SIGNALS_INVALID, Reason.WRONG_FRAMEWORK}
 
 
 def propose(item: WorkItem, inputs: Inputs) -> Inputs:

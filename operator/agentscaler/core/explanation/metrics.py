@@ -63,7 +63,9 @@ def _pod_metrics_available(ctx: DecisionContext) -> Condition:
         # Some metric is not trusted. If the load is known without it, the condition stays true, and only warns.
         reason, message = ctx.observation.problems[0]
         is_load_known = ctx.knowledge is Knowledge.KNOWN
-        return Condition(kind, is_load_known, Reason(reason), message)
+        # This warning lasts, and explains no gap. It must not make the service unready whenever a pod starts.
+        if is_load_known or reason != Reason.UNCOUNTED_REQUESTS:
+            return Condition(kind, is_load_known, Reason(reason), message)
     # Metrics are briefly incomplete whenever a pod starts or stops. `known_since` is cleared only if that lasts.
     has_been_partial_for_long = ctx.knowledge is Knowledge.PARTIAL and ctx.state.known_since is None
     if has_been_partial_for_long:

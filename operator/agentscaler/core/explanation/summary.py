@@ -27,9 +27,6 @@ from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, Settings, changed_settings, describe
 from agentscaler.core.sizing.proposal import Proposal
 
-NO_CHANGE = "no change"
-"""The start of the summary of every decision that changes nothing."""
-
 NO_CHANGE_SUMMARIES = {
     Diagnosis.IDLE: "no traffic",
     Diagnosis.STEADY: "capacity matches the load",
@@ -43,6 +40,7 @@ NO_CHANGE_SUMMARIES = {
     Diagnosis.SLOW: "runs may be waiting inside the agent",
     Diagnosis.MEMORY_BOUND: "memory use is above the objective",
     Diagnosis.DEGRADED: "the load fits, but the ObjectivesMet condition reports a problem",
+    Diagnosis.WORK_NOT_VISIBLE: "the metrics may not show the work (see the ObjectivesMet condition)",
 }
 """The clause for each diagnosis in the summary of a decision that changes nothing."""
 
@@ -102,8 +100,8 @@ def _decisive_steps(steps: list[Step], before: int | str | None, after: int | st
 
 def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Diagnosis) -> str:
     if not settings.replicas:
-        return f"{NO_CHANGE}: the service is scaled to zero"
-    summary = f"{NO_CHANGE}: {NO_CHANGE_SUMMARIES[diagnosis]}"
+        return "no change: the service is scaled to zero"
+    summary = f"no change: {NO_CHANGE_SUMMARIES[diagnosis]}"
     if proposal.binding_limits:
         summary += f"; {proposal.binding_limits[0].message}"
     return summary

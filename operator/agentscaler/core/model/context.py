@@ -23,6 +23,7 @@ from math import inf
 from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.runs import quick_seconds
 from agentscaler.core.model.settings import SettingName, Settings, describe
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
@@ -150,6 +151,23 @@ class DecisionContext:
         """The longest acceptable wait in the queue."""
         objective = self.policy.objectives.queue_wait
         return objective.target_seconds if objective else DEFAULT_WAIT_TARGET_SECONDS
+
+    @property
+    def quick_seconds(self) -> float:
+        """The duration below which a successful request is no run. See `model.runs`."""
+        objective = self.policy.objectives.latency
+        return quick_seconds(objective.target_seconds if objective else None)
+
+    @property
+    def run_share(self) -> float:
+        """The share of the requests in the metrics window that are runs. The rates count all requests."""
+        share = self.observation.at_least(SignalName.RUN_SHARE)
+        return 1.0 if share is None else share
+
+    @property
+    def failed_share(self) -> float:
+        """The failed share of all requests, to multiply by a rate. The error ratio covers only runs."""
+        return self.amount(SignalName.ERROR_RATIO) * self.run_share
 
     @property
     def duration_variance(self) -> float:

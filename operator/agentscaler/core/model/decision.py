@@ -52,6 +52,8 @@ class Diagnosis(StrEnum):
     """Runs pile up inside the agent, or pods hold more runs than their concurrency ceiling."""
     DEGRADED = "Degraded"
     """The pods keep up with the load, but an objective is missed or an agent has crashed."""
+    WORK_NOT_VISIBLE = "WorkNotVisible"
+    """The pods may be doing work that the metrics do not count."""
 
 
 @dataclass(frozen=True, slots=True)

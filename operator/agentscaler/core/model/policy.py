@@ -226,6 +226,8 @@ class ReplicaPolicy:
     """None unless the regular minimum is zero, and the service gets its work through a gate."""
     assumed_max: int | None = None
     """The default maximum, if the user has adopted a workload without stating a maximum; otherwise None."""
+    is_min_unstated: bool = False
+    """Whether the user has adopted a workload without stating a minimum."""
 
 
 @dataclass(frozen=True)
@@ -315,6 +317,8 @@ class Policy:
     """
     has_short_queue: bool = False
     """Whether the user has made the gate's queue shorter than its default."""
+    has_inbound_gate: bool = False
+    """Whether the requests pass through a gate, which sees every one of them."""
 
     @property
     def modes(self) -> dict[SettingName, Mode]:

@@ -41,7 +41,8 @@ class Proposal:
     binding_limits: tuple[BindingLimit, ...] = ()
     """For each setting, the limit that determined its value, followed by those that would do so without it."""
     applied_limits: tuple[Limit, ...] = ()
-    """The limits that have changed a setting, even if a later limit changed it again."""
+    """The limits that have changed a setting, even if a later limit changed it again. The placeholder `before` of each
+    is the value that it has changed."""
     leaving_pod: str | None = None
     """The leaking pod that this scale-in is to remove, instead of the idlest one."""
 
@@ -88,12 +89,15 @@ def apply_limits(proposal: Proposal, setting: SettingName, limits: tuple[Limit, 
     clamps = list(_clamps(proposed_value, setting_limits))
     if not clamps:
         return proposal
+    applied_limits = list(proposal.applied_limits)
     for limit, value in clamps:
+        before = size_of(proposal.settings, setting)
+        applied_limits.append(limit._replace(numbers={**limit.numbers, "before": before}))
         proposal = proposal.set(limit.cause.label, setting, value, limit.cause.reason, limit.why)
     return replace(
         proposal,
         binding_limits=(*proposal.binding_limits, *_binding_limits(proposed_value, setting_limits, clamps)),
-        applied_limits=(*proposal.applied_limits, *(clamp.limit for clamp in clamps)),
+        applied_limits=tuple(applied_limits),
     )
 
 

@@ -9,6 +9,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
 
+from agentscaler.api.conditions import Reason
 from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
 from agentscaler.core.model.observation import Health, Signal
 from agentscaler.core.model.observation import SignalName as S
@@ -32,19 +33,15 @@ LEAKING_GAUGE: Final = (
     "known only in part. The agent probably fails to lower the gauge after some runs, or some runs never end. Lower it "
     "on errors and cancellations too, give runs a timeout, or remove spec.signals.overrides.inFlight."
 )
-EARLY_TIMER: Final = (
-    "Runs take milliseconds, although the latency objective allows seconds, so the load is known only in part. The "
-    "exporter probably stops its timer at the headers of a streamed response, or counts only probes. Name a histogram "
-    "of whole runs in spec.signals.overrides.duration and latency, or add spec.gate."
-)
 OTHER_METHOD: Final = (
-    "The pods spend more time in other requests, such as GET streams, than in POST requests, so the load is known only "
-    "in part. Run `agentscaler status NAME --overrides`, select the method and path of your runs in its output, and "
-    "apply it. If the other requests are no runs, apply it unchanged."
+    "The pods spend more time in other requests, such as GET streams, than in the POST requests that count as runs. "
+    "Idle streams need no action. If those requests are runs, add spec.gate, or run `agentscaler status NAME "
+    "--overrides`, select their method and path in its output, and apply it."
 )
 UNBOUNDED_LABEL: Final = (
-    "Most runs create a series of their own, which no rate counts, so the load is known only in part. The path label "
-    "probably contains IDs. Record the route instead, such as /threads/:id, or drop that label in the exporter."
+    "Many requests create a series of their own, which no rate counts, so the load is known only in part. The path "
+    "label probably contains IDs. Record the route instead, such as /threads/:id, or drop that label in the exporter. "
+    'For prometheus-flask-exporter, pass group_by="url_rule" to PrometheusMetrics().'
 )
 
 BUSY_SHARE: Final = 0.1
@@ -53,8 +50,8 @@ ENOUGH_RUNS: Final = 20
 """The runs that must have completed in `CHECKED_SECONDS` before their durations refute anything."""
 INSTANT_SECONDS: Final = 0.05
 """A run that takes fewer seconds has called no model."""
-INSTANT_SHARE: Final = 0.001
-"""Nobody sets a latency objective of which the mean run takes less than this share."""
+UNCOUNTED_SHARE: Final = 0.2
+"""New series may be at most this share of the counted requests. Each hides a run, and the counted ones may be quick."""
 LONGEST_MEAN_SECONDS: Final = 120.0
 """If runs take more seconds on average, many outlast `CHECKED_SECONDS`, so completed ones do not explain a gauge."""
 LEAK_FACTOR: Final = 1.5
@@ -65,8 +62,6 @@ OPEN_SHARE: Final = 0.2
 """If the gauge grows by more than this share of the completed runs, the runs are piling up and not leaking."""
 STEADY_SHARE: Final = 0.75
 """Runs keep completing while the last minute's rate is at least this share of the rate over `CHECKED_SECONDS`."""
-MOSTLY_FAILING: Final = 0.5
-"""Above this error ratio, short durations are those of refusals."""
 
 _KNOWN: Final = {Health.FRESH, Health.PARTIAL}
 _OF_COUNTERS: Final = (
@@ -74,13 +69,14 @@ _OF_COUNTERS: Final = (
     S.LATE_RATIO,
     S.LATENCY,
     S.ERROR_RATIO,
+    S.RUN_SHARE,
     *(name for name, source in CATALOGUE.items() if source.window and name is not S.CPU_CORES),
 )
 """The signals that come from the rate of one of the agent's counters."""
 _OF_GAUGES: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, *carried_by("queue_depth"))
 """The signals that show the load of the process that has answered the scrape."""
 _OF_TIMER: Final = (S.IN_FLIGHT, S.IN_FLIGHT_MAX, S.SERVICE_TIME, S.SERVICE_TIME_120, *BUSIEST_POD_LOADS)
-"""The signals that omit the part of a run after the exporter's timer has stopped."""
+"""The signals that omit the runs that no rate counts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,37 +108,24 @@ def withdraw_impossible(signals: dict[S, Signal], evidence: Evidence) -> str:
     in_flight, durations = evidence.readings[S.IN_FLIGHT], evidence.readings[S.SERVICE_TIME]
     if in_flight.scope > durations.scope and not signals[S.IN_FLIGHT].derived:
         return ""  # The user's gauge may count other work than the preset's requests, such as background runs.
-    if evidence.is_recognized and (cause := _unseen_runs(signals, evidence)):
-        _withdraw_durations(signals, "the mapped series omit most of the work")
-        return cause
-    if _stops_early(signals, evidence):
-        _withdraw_durations(signals, "the timer seems to stop before the run ends")
-        return EARLY_TIMER
+    new_series = evidence.row(NEW_SERIES, like=S.SERVICE_TIME) or 0.0
+    if evidence.is_recognized and new_series > UNCOUNTED_SHARE * _completed_runs(signals):
+        _withdraw_durations(signals, "the mapped series omit much of the work")
+        return UNBOUNDED_LABEL
     if _leaks(signals, evidence):
         _withdraw_gauge(signals)
         return LEAKING_GAUGE
     return ""
 
 
-def _unseen_runs(signals: Mapping[S, Signal], evidence: Evidence) -> str:
-    """Return the cause for which the mapped series omit more work than they show, or ""."""
-    if (evidence.row(NEW_SERIES, like=S.SERVICE_TIME) or 0.0) > _completed_runs(signals):
-        return UNBOUNDED_LABEL
+def uncounted_requests(signals: Mapping[S, Signal], evidence: Evidence) -> list[tuple[str, str]]:
+    """Return a warning if the requests of other methods take more time than the runs. They may be idle streams."""
+    if not evidence.is_recognized:
+        return []
     seen_work = (_value(signals, S.REQUEST_RATE_300) or 0.0) * (_value(signals, S.SERVICE_TIME) or 0.0)
     idle_work = BUSY_SHARE * (_value(signals, S.TARGETS) or 1.0)
     other_work = evidence.row(OTHER_WORK, like=S.SERVICE_TIME) or 0.0
-    return OTHER_METHOD if other_work > max(seen_work, idle_work) else ""
-
-
-def _stops_early(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
-    """Return whether successful runs are far too short for the latency objective."""
-    seconds = _value(signals, S.SERVICE_TIME)
-    if seconds is None or _value(signals, S.LATENCY) is None:
-        return False
-    target_seconds = evidence.readings[S.LATENCY].target or 0.0
-    is_instant = seconds < min(INSTANT_SECONDS, INSTANT_SHARE * target_seconds)
-    is_failing = (_value(signals, S.ERROR_RATIO) or 0.0) > MOSTLY_FAILING
-    return is_instant and not is_failing and _completed_runs(signals) >= ENOUGH_RUNS
+    return [(Reason.UNCOUNTED_REQUESTS, OTHER_METHOD)] if other_work > max(seen_work, idle_work) else []
 
 
 def _leaks(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
@@ -167,7 +150,7 @@ def _leaks(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
     keeps_completing = recent_rate >= STEADY_SHARE * lasting_rate
     piles_up = in_flight - floor > explained + OPEN_SHARE * completed
     # The histogram may omit failed runs, and each of them may have lasted for the whole window.
-    failed = (_value(signals, S.ERROR_RATIO) or 0.0) * completed
+    failed = (_value(signals, S.ERROR_RATIO) or 0.0) * (_value(signals, S.RUN_SHARE) or 1.0) * completed
     return keeps_completing and not piles_up and floor > LEAK_FACTOR * explained + LEAK_RUNS + failed
 
 

@@ -10,8 +10,14 @@ from typing import Final
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.signals.client.errors import QueryError, TimedOut, Unreachable, is_rejected
-from agentscaler.signals.evaluation.cross_checks import JUMPING_COUNTERS, Evidence, withdraw_impossible
+from agentscaler.signals.evaluation.cross_checks import (
+    JUMPING_COUNTERS,
+    Evidence,
+    uncounted_requests,
+    withdraw_impossible,
+)
 from agentscaler.signals.evaluation.derived import derive
+from agentscaler.signals.evaluation.quick_requests import Split, count_only_runs
 from agentscaler.signals.evaluation.readings import Assessment, Reading
 from agentscaler.signals.query.plan import PRESET
 from agentscaler.signals.query.request import FIELDS
@@ -90,6 +96,8 @@ class View:
     """The pods in which a container has recently restarted, according to the API server."""
     is_recognized: bool = False
     """Whether the operator has chosen the object's metrics."""
+    split: Split | None = None
+    """The latency histogram without its quick requests. None if it has none."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
@@ -180,6 +188,7 @@ def observe(
     signals, problems = read(view, readings)
     by_signal = {reading.signal: reading for reading in readings}
     derive(signals, by_signal)
+    count_only_runs(signals, view.split)
     if view.refused is not None:
         problems.append((view.refused.reason.value, f"Prometheus server {server}: {view.refused}."))
     problems += [
@@ -220,7 +229,8 @@ def observe(
     if cause := withdraw_impossible(signals, evidence):
         problems.insert(0, (Reason.SIGNALS_INVALID, cause))
         buckets = () if cause == JUMPING_COUNTERS else buckets
-    problems += _duplicates(view, server)  # Last, because the first problem becomes the reason of the condition.
+    # Warnings come last, because the first problem becomes the reason of the condition.
+    problems += [*uncounted_requests(signals, evidence), *_duplicates(view, server)]
     distinct = tuple(dict.fromkeys((str(reason), text) for reason, text in problems))
     return Observation(view.now, signals, buckets, distinct, rate_seconds=rate_seconds)
 
@@ -350,6 +360,11 @@ def _assess_quantile(
     scope, row = reading.count_rows[0]
     count = view.rows[scope].get(row, 0.0)
     mean = view.rows[scope].get(reading.sum_row, 0.0) / count if count > 0 else 0.0
+    split = view.split
+    if reading.signal is SignalName.LATENCY and split is not None and split.slow_quantile is not None:
+        value = split.slow_quantile
+        mean = (mean * count / split.window_seconds - split.quick_work) / split.slow_rate
+        count = split.slow_rate * split.window_seconds
     target = reading.target or 0.0
     if (bound := _exceeded_bound(view, reading, value, problems)) is not None:
         where = f"above the highest bucket ({bound:g} s)"

@@ -12,6 +12,7 @@ from agentscaler.signals.client.prometheus import QueryResponse
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.evaluation import distribution
 from agentscaler.signals.query import containers
+from agentscaler.signals.query.item import LATENCY_BUCKETS
 from agentscaler.signals.query.promql import OBJECT, SIGNAL
 from agentscaler.signals.query.templates import LATENCY_BOUND, LOST
 
@@ -30,6 +31,8 @@ class Rows:
     lost: dict[Key, set[str]] = field(default_factory=dict)
     """The pods whose scrapes have started to fail."""
     buckets: dict[Key, distribution.Shares] = field(default_factory=dict)
+    latency_buckets: dict[Key, dict[str, distribution.Counts]] = field(default_factory=dict)
+    """By the name of the row."""
     partial: str = ""
     """Why data is missing, or "" if the response is complete."""
 
@@ -56,6 +59,7 @@ def _parse(response: QueryResponse, server: Server, agents: Mapping[Key, str]) -
     values, namespace = result.values, server.namespace_label
     of_containers: dict[Key, dict[str, float]] = {}
     names: dict[str, str] = {}  # One copy of each row name, instead of one for each object.
+    histograms: dict[str, list[Any]] = {}
     for row in response.result:
         labels = row["metric"]
         key = (labels.get(namespace), labels.get(OBJECT))
@@ -65,6 +69,9 @@ def _parse(response: QueryResponse, server: Server, agents: Mapping[Key, str]) -
         if name == LOST:
             result.lost.setdefault(key, set()).add(labels.get(server.pod_label, ""))
             continue
+        if name.startswith(LATENCY_BUCKETS):
+            histograms.setdefault(name, []).append(row)
+            continue
         if len(labels) > 3 and (container := containers.container_of(labels)):
             if container != agents[key]:
                 continue
@@ -72,6 +79,9 @@ def _parse(response: QueryResponse, server: Server, agents: Mapping[Key, str]) -
         into.setdefault(key, {})[names.setdefault(name, name)] = float(row["value"][1])
     for key, found in of_containers.items():
         values[key] = containers.joined(found, values.get(key, {}))
+    for name, rows in histograms.items():
+        for key, counts in distribution.counts(rows, namespace).items():
+            result.latency_buckets.setdefault(key, {})[name] = counts
     return result
 
 

@@ -35,8 +35,6 @@ class Silence:
 
     busy_metrics: tuple[str, ...] = ()
     """The metrics that record work, which the mapping therefore misses."""
-    timed_pods: int = 0
-    """The pods whose mapped histogram records other requests, and so would record a run."""
     is_half_scraped: bool = False
     """Whether a job fails to scrape a pod that another job scrapes."""
     has_restarted: bool = False
@@ -50,7 +48,6 @@ def silence_of(rows: Mapping[str, float]) -> Silence:
     work = {row.removeprefix(silence.WORK): runs for row, runs in rows.items() if row.startswith(silence.WORK)}
     return Silence(
         tuple(sorted(name for name, runs in work.items() if runs > BUSY_RUNS)),
-        int(rows.get(silence.TIMED_PODS, 0)),
         silence.HALF_SCRAPED_PODS in rows,
     )
 
@@ -82,11 +79,12 @@ def has_no_runs(seen: Observation) -> bool:
 
 
 def is_idle(seen: Observation, found: Silence, *, ended_idle: bool) -> bool:
-    """Return whether there is evidence that an object for which `has_no_runs` holds is idle."""
-    if found.busy_metrics or seen.value(S.TARGETS_TIMED_OUT):
-        return False
-    is_timed = found.timed_pods >= (seen.value(S.TARGETS_UP) or 0)
-    return _has_idle_gauge(seen) or is_timed or (ended_idle and not found.is_half_scraped)
+    """Return whether there is evidence that an object for which `has_no_runs` holds is idle.
+
+    Recorded probes and a gauge of 0 are no evidence. They look the same if the work is on a WebSocket or in a task.
+    """
+    may_hide_runs = found.busy_metrics or found.is_half_scraped or seen.value(S.TARGETS_TIMED_OUT)
+    return ended_idle and not may_hide_runs
 
 
 def as_idle(seen: Observation) -> Observation:

@@ -6,14 +6,16 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from math import isfinite
 from typing import Any
 
-from agentscaler.catalog.metrics import Metrics
+from agentscaler.catalog.metrics import Metric, Metrics
 from agentscaler.core.model.observation import Observation
+from agentscaler.core.model.runs import quick_seconds
 from agentscaler.signals.client.errors import QueryError
-from agentscaler.signals.evaluation import distribution, health
+from agentscaler.signals.evaluation import distribution, health, quick_requests
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, Departures
 from agentscaler.signals.evaluation.readings import Reading, readings_of
 from agentscaler.signals.evaluation.rows import Key, Rows
 from agentscaler.signals.evaluation.slow import SlowResults
+from agentscaler.signals.query.item import latency_buckets_row
 from agentscaler.signals.query.plan import Plan, Query
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.signals.query.templates import COPIES, LATENCY_BOUND
@@ -46,6 +48,8 @@ class Tick:
                 self.rows[query_plan.own[request.overrides].scope][key] = {}
         self._readings = readings
         self._lost: dict[Key, set[str]] = {}
+        self._latency_buckets: dict[tuple[int, Key], dict[str, distribution.Counts]] = {}
+        """By scope and object, and then by row."""
         self._faults: dict[str | Key, Faults] = {}
         """By namespace, or by object for a query that names its objects."""
 
@@ -61,6 +65,9 @@ class Tick:
         for key, values in result.values.items():
             if key[0] in namespaces and key in scope:
                 scope[key].update(values)
+        for key, buckets in result.latency_buckets.items():
+            if key[0] in namespaces:
+                self._latency_buckets.setdefault((query.scope, key), {}).update(buckets)
         self._lost.update((key, pods) for key, pods in result.lost.items() if key[0] in namespaces)
 
     def reporting(self) -> list[Key]:
@@ -145,7 +152,7 @@ class Tick:
             queries = self.plan.slow
             metrics = own.metrics if own else self.plan.preset
             duration_scope = scope if own and "buckets" in own.sources else 0
-            buckets = _in_seconds(slow.buckets(queries, duration_scope, key), metrics)
+            buckets = _in_seconds(slow.buckets(queries, duration_scope, key), metrics.duration)
             slow_rows = (slow.rows(queries, 0, key), slow.rows(queries, scope, key) if own else empty)
             pods = departures.get(request.uid, NO_DEPARTURES)
             view = health.View(
@@ -161,6 +168,7 @@ class Tick:
                 request.uid in leaking,
                 pods.restarted_pods(now),
                 request.has_builtin_overrides,
+                self._split(request, metrics, scope if own and "successful_duration" in own.fields else 0),
             )
             result[request.uid] = health.observe(
                 view,
@@ -173,6 +181,24 @@ class Tick:
                 rate_seconds=rate_seconds,
             )
         return result
+
+    def _split(self, request: SignalRequest, metrics: Metrics, scope: int) -> quick_requests.Split | None:
+        """Divide an object's latency histogram into quick and slow requests. Return None if none was quick."""
+        rows = self._latency_buckets.get((scope, request.key))
+        if rows is None or request.latency_quantile is None:
+            return None
+        window = self.plan.dialect.server.window(request.window_seconds)
+        for each in metrics.chain:
+            latency = each.successful_duration
+            if latency is not None and (counts := rows.get(latency_buckets_row(latency, window))):
+                return quick_requests.split(
+                    _in_seconds(counts, latency),
+                    quick_seconds(request.latency_target_seconds),
+                    request.latency_quantile,
+                    window,
+                    has_failures=each.duration is None or set(latency.matchers) <= set(each.duration.matchers),
+                )
+        return None
 
     def _missing_pods(self, key: Key, departures: Departures) -> str:
         """Describe the pods that may have runs but can no longer be scraped. Return "" if there are none."""
@@ -214,6 +240,6 @@ def _latency_bounds(metrics: Metrics, durations: distribution.Shares, slow: Mapp
     return tuple(sorted(bound * latency.scale for bound in bounds))
 
 
-def _in_seconds(buckets: distribution.Shares, metrics: Metrics) -> distribution.Shares:
-    scale = metrics.duration.scale if metrics.duration is not None else 1.0
+def _in_seconds(buckets: distribution.Shares, metric: Metric | None) -> distribution.Shares:
+    scale = metric.scale if metric is not None else 1.0
     return buckets if scale == 1.0 else tuple((bound * scale, share) for bound, share in buckets)

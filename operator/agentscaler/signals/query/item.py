@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import wraps
 from typing import Concatenate, Final, ParamSpec
 
-from agentscaler.catalog.metrics import Metrics
+from agentscaler.catalog.metrics import Metric, Metrics
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query.promql import OBJECT, Dialect, tagged
 
@@ -15,6 +15,8 @@ P = ParamSpec("P")
 
 BUCKETS: Final = "buckets"
 """Row with the distribution of run durations."""
+LATENCY_BUCKETS: Final = "latencyBuckets"
+"""Prefix of the rows with the buckets of the latency histogram over a metrics window."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +54,11 @@ def window_row(name: str, window: int) -> str:
     return f"{name}:{window}"
 
 
+def latency_buckets_row(metric: Metric, window: int) -> str:
+    """Return the row name of a latency histogram's buckets. Each unit has its own row, so that bounds are not mixed."""
+    return f"{LATENCY_BUCKETS}:{metric.scale!r}:{window}"
+
+
 def along(
     make: Callable[Concatenate[Metrics, Dialect, P], list[Item]],
 ) -> Callable[Concatenate[Metrics, Dialect, P], list[Item]]:
@@ -79,7 +86,8 @@ def along(
 
 
 def _first_or(d: Dialect, first: Item, other: Item) -> Item:
-    if first.row == BUCKETS:  # An object has several bucket rows, which must all come from one histogram.
+    # An object has several bucket rows, which must all come from one histogram.
+    if first.row.startswith((BUCKETS, LATENCY_BUCKETS)):
         names = f"{d.server.namespace_label},{OBJECT}"
         promql = f"({first.promql} or ({other.promql} unless on ({names}) {first.promql}))"
     else:

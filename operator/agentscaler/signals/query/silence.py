@@ -12,8 +12,6 @@ from agentscaler.signals.query.item import Item
 from agentscaler.signals.query.promql import Dialect, is_classic
 from agentscaler.signals.query.scrapes import UP
 
-TIMED_PODS: Final = "timedPods"
-"""Row with the number of pods that export the mapped histogram for any request, such as a probe."""
 HALF_SCRAPED_PODS: Final = "halfScrapedPods"
 """Row with the number of pods that one job scrapes and another cannot. The missing series may be in the latter."""
 RESTARTED_PODS: Final = "restartedPods"
@@ -49,8 +47,7 @@ def present(m: Metrics, d: Dialect, names: Iterable[str]) -> list[Item]:
     """
     window = d.server.window(WORK_SECONDS)
     mapped = _without_matchers(metric for each in m.chain for metric in (each.duration, each.successful_duration))
-    seconds = {_first_name(each): d.per_pod(d.histogram_part(each, "sum", window)) for each in mapped}
-    work = dict(seconds)
+    work = {_first_name(each): d.per_pod(d.histogram_part(each, "sum", window)) for each in mapped}
     for timer in _other_timers(names, mapped):
         work[timer.name.removesuffix("_sum")] = d.per_pod(d.rate(timer, window))
     for each in _without_matchers(each.in_flight for each in m.chain):
@@ -61,9 +58,6 @@ def present(m: Metrics, d: Dialect, names: Iterable[str]) -> list[Item]:
     items = [
         Item(f"{WORK}{name}", _NOTHING, d.per_object("max", f"{pods} and {scraped}")) for name, pods in work.items()
     ]
-    if seconds:
-        timed = f"({' or '.join(seconds.values())}) and {scraped}"
-        items.append(Item(TIMED_PODS, _NOTHING, d.per_object("count", timed)))
     if counters := _counters(m):
         earlier = " or ".join(d.per_pod(d.over("count_over_time", each, window)) for each in counters)
         items.append(Item(RESTARTED_PODS, _NOTHING, d.per_object("count", f"({earlier}) and {scraped}")))

@@ -10,7 +10,7 @@ from agentscaler.catalog.metrics import NEGATED, Metric, Metrics
 from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query import containers, cross_checks, scrapes
-from agentscaler.signals.query.item import BUCKETS, Item, along, quantile_row, window_row
+from agentscaler.signals.query.item import BUCKETS, Item, along, latency_buckets_row, quantile_row, window_row
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.scrapes import UP
 
@@ -320,7 +320,7 @@ def cpu(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
 
 @along
 def quantiles(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item]:
-    """Build the rows for all quantiles over one window, their observation counts, and the late ratio."""
+    """Build the rows for all quantiles over one window, their observations, and the late ratio."""
     items: list[Item] = []
     for signal, field, metric, pairs in _histograms(m, wanted):
         in_window = [quantile for quantile, over in pairs if over == window]
@@ -335,6 +335,9 @@ def quantiles(m: Metrics, d: Dialect, wanted: Wanted, window: int) -> list[Item]
         if signal is S.LATENCY:
             total = d.per_object("sum", d.per_pod(d.histogram_part(metric, "sum", window)))
             items.append(Item(window_row("latencySum", window), fields, f"({total} * {window})"))
+            classic, native = d.buckets(metric, window)
+            # Buckets below the quickest request are omitted, so an idle object has no rows.
+            items.append(Item(latency_buckets_row(metric, window), fields, d.either(f"({classic} > 0)", native)))
     if m.queue_wait:
         items += [
             Item(

@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import time
 from collections.abc import AsyncIterator, Callable
+from dataclasses import replace
 
 import pytest
 import pytest_asyncio
@@ -206,6 +207,7 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
     await asyncio.to_thread(prometheus.start)
     try:
         observation = await observed(prometheus.url, wanted, measured)
+        without_quick = await observed(prometheus.url, replace(wanted, latency_target_seconds=15.0), measured)
         bucket_series = prometheus.query("agent_queue_wait_seconds_bucket")
     finally:
         await asyncio.to_thread(prometheus.stop)
@@ -214,6 +216,8 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
     assert observation.value(SignalName.LATE_RATIO) == pytest.approx(0.25)
     assert observation.value(SignalName.LATENCY) == pytest.approx(0.5 + 1.5 * (0.5 - 0.25) / 0.5)
     assert observation.value(SignalName.SERVICE_TIME) == pytest.approx(2)
+    assert without_quick.value(SignalName.LATENCY) == pytest.approx(0.5 + 1.5 * (0.5 * 0.75) / 0.5)
+    assert without_quick.value(SignalName.RUN_SHARE) == pytest.approx(0.75, rel=0.05)
     assert [bound for bound, _ in observation.service_buckets] == [0.5, 2, 8]
     assert [share for _, share in observation.service_buckets] == pytest.approx([0.25, 0.75, 0.95])
 

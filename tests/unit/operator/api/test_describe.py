@@ -55,6 +55,7 @@ def test_description_parses_as_an_equivalent_spec(case: Case) -> None:
     )
     policy = resolve(spec).policy
     if spec.scale_target_ref is not None:
-        # The description states the maximum and the settings that were only assumed for an adopted workload.
-        policy = replace(policy, replicas=replace(policy.replicas, assumed_max=None), unconfirmed=())
+        # The description states the bounds and the settings that were only assumed for an adopted workload.
+        bounds = replace(policy.replicas, assumed_max=None, is_min_unstated=False)
+        policy = replace(policy, replicas=bounds, unconfirmed=())
     assert resolve(again).policy == policy

@@ -91,6 +91,7 @@ class TestDemand:
 
     def test_replicas_fall_to_the_minimum_without_traffic(self) -> None:
         loop = Loop(target=replace(TARGET, replicas=6, ready_replicas=6))
+        loop.tick()
         idle: dict[str, Any] = dict.fromkeys(("request_rate_60", "request_rate_300", "queue_wait"), Health.IDLE)
         assert loop.ticks(70, in_flight=0.0, in_flight_max=0.0, **idle).settings.replicas == 1
 

@@ -32,4 +32,4 @@ def test_a_stated_maximum_applies():
 
 
 def test_a_workload_within_the_default_scales_in():
-    assert after_15_minutes(10).settings.replicas < 10
+    assert after_15_minutes(10, tuning={"replicas": {"min": 1}}).settings.replicas < 10

@@ -44,7 +44,8 @@ def test_pluralized_uses_the_nearest_number() -> None:
 
 @pytest.mark.parametrize("cause", [cause for cause in Cause if cause is not Cause.MODE])
 def test_constraint_messages_are_singular_for_one(cause: Cause) -> None:
-    words = dict.fromkeys(("names", "problem", "kind", "pod", "work", "harm"), "x") | {"risk": "interrupts 1 run(s)"}
+    words = dict.fromkeys(("names", "problem", "kind", "pod", "work", "harm", "run_time", "and_minimum"), "x")
+    words |= {"risk": "interrupts 1 run(s)", "before": 1}
     limit = Limit(cause, 1, 1, numbers=dict.fromkeys(NUMBERS, 1) | words)
     for text in (limit.why, limit.condition):
         assert "(s)" not in text
@@ -99,4 +100,6 @@ def test_worker_maximum_is_not_presented_as_a_measurement(maximum: int, clause: 
 )
 def test_service_without_traffic_is_idle(rate: float | Health, diagnosis: Diagnosis) -> None:
     """Prometheus reports a counter that does not increase as a Fresh rate of 0."""
-    assert Loop().ticks(3, in_flight=0.0, in_flight_max=0.0, request_rate_60=rate).diagnosis is diagnosis
+    loop = Loop()
+    loop.tick()
+    assert loop.ticks(10, in_flight=0.0, in_flight_max=0.0, request_rate_60=rate).diagnosis is diagnosis

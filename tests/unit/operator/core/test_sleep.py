@@ -31,7 +31,7 @@ from tests.support.effort import examples
 pytestmark = pytest.mark.varies
 
 IDLE_SECONDS = 300
-SLEEPS = replace(POLICY, replicas=ReplicaPolicy(min=0, max=10, sleep=SleepPolicy(IDLE_SECONDS)))
+SLEEPS = replace(POLICY, replicas=ReplicaPolicy(min=0, max=10, sleep=SleepPolicy(IDLE_SECONDS)), has_inbound_gate=True)
 UNUSED = {"in_flight": 0.0, "in_flight_max": 0.0, "request_rate_60": 0.0, "request_rate_300": 0.0, "idle_time": 400.0}
 READY = Standby(is_running=True, ready_at=START - 100, idle_seconds=400.0)
 ALWAYS = {"name": "always", "days": tuple(range(7)), "start_minute": 0, "end_minute": 1440, "time_zone": "UTC"}

@@ -230,7 +230,8 @@ def test_every_signal_is_queried() -> None:
     queries = (query for preset in PRESETS.values() for query in plan(SERVER, preset.metrics, requests).quick)
     rows = {row.partition(":")[0] for query in queries for row in query.rows}
     assert set(CATALOGUE) == set(SignalName)
-    assert set(SignalName) - rows == {SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING}  # from templates
+    from_templates = {SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING}
+    assert set(SignalName) - rows == {*from_templates, SignalName.RUN_SHARE}  # That follows from the latency's buckets.
 
 
 def test_overrides_of_a_resource_are_read() -> None:

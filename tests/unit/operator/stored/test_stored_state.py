@@ -19,7 +19,14 @@ def test_state_round_trips_without_transient_fields() -> None:
     assert memory.work
     assert memory.slot_history
     assert back == replace(
-        memory, replica_history=(), known_since=None, work=(), slot_history=(), called_at=0.0, climb=NO_CLIMB
+        memory,
+        replica_history=(),
+        known_since=None,
+        work=(),
+        slot_history=(),
+        called_at=0.0,
+        last_runs=None,
+        climb=NO_CLIMB,
     )
 
 

@@ -68,6 +68,8 @@ GUARDS: tuple[Guard, ...] = (
     health.fallback,
     memory.killed_pods,
     capacity.scrape_timeouts,
+    scale_in.uncounted_work,
+    scale_in.found_replicas,
     health.missing_pods,
     spec.behavior,
     scale_in.state_in_memory,

@@ -15,9 +15,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agentscaler.core.constraints import floor
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.estimators.demand import background, queue
+from agentscaler.core.estimators.demand import background, queue, seen_work
 from agentscaler.core.estimators.removal.drain import (
     cut_runs,
     drainable_pods,
@@ -28,6 +29,32 @@ from agentscaler.core.estimators.removal.drain import (
 from agentscaler.core.estimators.removal.outlasting import is_share_measured
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.wording import rounded
+
+
+def found_replicas(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep the pods that the operator found, until it is known to see their work. `constraints.floor` has the rule."""
+    minimum = floor.replicas(ctx)
+    if minimum <= ctx.policy.replicas.min:
+        return
+    cause = Cause.UNSTATED_MINIMUM if ctx.state.has_seen_run else Cause.NO_RUN_SEEN
+    and_minimum = ", and you have set spec.tuning.replicas.min" if ctx.policy.replicas.is_min_unstated else ""
+    yield Limit(cause, min=minimum, numbers={"run_time": _run_time(ctx), "and_minimum": and_minimum}, reported=True)
+
+
+def _run_time(ctx: DecisionContext) -> str:
+    """Return a sentence from which the user can judge whether the metrics time the agent's work."""
+    seconds = ctx.state.shown_run_seconds
+    if not seconds:
+        return "No run time has been measured."
+    return f"{'Runs' if ctx.state.has_seen_run else 'Requests'} take about {rounded(seconds)} s."
+
+
+def uncounted_work(ctx: DecisionContext) -> Iterator[Limit]:
+    """Keep all pods while they are known to have work that the load omits."""
+    if seen_work.has_uncounted_jobs(ctx):
+        yield Limit(Cause.EARLY_RESPONSES, min=ctx.current.replicas, reported=True)
+    if seen_work.may_hang_unseen(ctx):
+        yield Limit(Cause.STOPPED_RUNS, min=ctx.current.replicas, reported=True)
 
 
 def running_runs(ctx: DecisionContext) -> Iterator[Limit]:

@@ -28,7 +28,7 @@ from agentscaler.core.estimators.concurrency.throughput import (
 )
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Backlog, Work
-from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
+from agentscaler.core.model.observation import NOISE_SIGMAS
 
 BACKLOG_LOAD = 2.0
 """Runs count as slow if the load is this multiple of what the arrivals usually cause, plus noise. A lower multiple
@@ -90,7 +90,7 @@ def _pods_are_overloaded(ctx: DecisionContext) -> bool:
     """
     backlog = ctx.state.backlog
     is_limiting = backlog is not None and backlog.limit
-    runs_fail = ctx.amount(SignalName.ERROR_RATIO) >= FAILING_SHARE
+    runs_fail = ctx.failed_share >= FAILING_SHARE
 
     pod_ceiling = own_ceiling(ctx)
     if not pod_ceiling and runs_fail and not is_limiting:

@@ -42,7 +42,7 @@ def runs_fail_unusually(ctx: DecisionContext) -> bool:
     last_hour = ctx.state.ended
     tolerated_error_ratio = USUAL_FAILURES_FACTOR * last_hour.failed / max(last_hour.runs, 1.0)
     runs_in_window = ctx.amount(SignalName.REQUEST_RATE_120) * ctx.policy.window_seconds
-    unusual_failures = (ctx.amount(SignalName.ERROR_RATIO) - tolerated_error_ratio) * runs_in_window
+    unusual_failures = (ctx.failed_share - tolerated_error_ratio) * runs_in_window
     return unusual_failures >= MIN_UNUSUAL_FAILURES
 
 

@@ -56,7 +56,7 @@ def current_goodput(ctx: DecisionContext, backlog: Backlog) -> float:
     # minutes, so that both describe the same runs. Otherwise the rate of the last minute is more recent.
     matching_rate = ctx.value(SignalName.REQUEST_RATE_120) if runs_time_out(ctx, backlog) else None
     completion_rate = matching_rate or ctx.amount(SignalName.REQUEST_RATE_60)
-    return completion_rate * max(1.0 - ctx.amount(SignalName.ERROR_RATIO), 0.0)
+    return completion_rate * max(1.0 - ctx.failed_share, 0.0)
 
 
 def mean_running(ctx: DecisionContext) -> float:
@@ -74,7 +74,7 @@ def usual_run_seconds(ctx: DecisionContext) -> float:
 
 def runs_time_out(ctx: DecisionContext, backlog: Backlog) -> bool:
     """Return whether clearly more runs fail than before the backlog."""
-    return ctx.amount(SignalName.ERROR_RATIO) >= backlog.usual_errors + FAILING_SHARE
+    return ctx.failed_share >= backlog.usual_errors + FAILING_SHARE
 
 
 def client_patience_seconds(ctx: DecisionContext, work: Work, backlog: Backlog) -> float:

@@ -120,7 +120,7 @@ def concurrency_wastes_runs(ctx: DecisionContext, backlog: Backlog) -> bool:
     # Nothing shows that fewer runs did better. A limit is still worth trying if more pods have had their time, and a
     # third of the runs fail anyway.
     has_waited = ctx.now - backlog.at >= SLOW_EFFECT_SECONDS
-    added_error_ratio = ctx.amount(SignalName.ERROR_RATIO) - backlog.usual_errors
+    added_error_ratio = ctx.failed_share - backlog.usual_errors
     return has_waited and added_error_ratio > HOPELESS_SHARE
 
 

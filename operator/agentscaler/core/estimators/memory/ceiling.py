@@ -29,7 +29,6 @@ from agentscaler.core.estimators.slo.misses import missed
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.leak import Floor, Leak
-from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.values import replace
 
 BROKEN_SHARE = 0.5
@@ -86,7 +85,7 @@ def _fails_like_a_broken_pod(ctx: DecisionContext) -> bool:
     if provider_may_be_the_cause:
         return False
     error_ratio_of_one_broken_pod = BROKEN_SHARE / max(ctx.target.ready_replicas, 1)
-    return ctx.amount(SignalName.ERROR_RATIO) >= error_ratio_of_one_broken_pod
+    return ctx.failed_share >= error_ratio_of_one_broken_pod
 
 
 def _leak_before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], usable: float) -> Leak | None:

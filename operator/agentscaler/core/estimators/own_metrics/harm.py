@@ -121,7 +121,7 @@ def _more_runs_fail(ctx: DecisionContext, step: ScaleInStep) -> bool:
     runs_in_window = run_rate(ctx) * ctx.policy.window_seconds
     usual_failures = max(step.error_ratio * runs_in_window, 0.0)
     tolerated_failures = usual_failures + FAILURE_SIGMAS * sqrt(usual_failures) + EXTRA_FAILURES
-    failures = ctx.amount(SignalName.ERROR_RATIO) * runs_in_window
+    failures = ctx.failed_share * runs_in_window
     return was_killed(ctx) or failures > tolerated_failures
 
 

@@ -36,7 +36,8 @@ def budget_burns(ctx: DecisionContext) -> bool:
         return False
     last_hour = ctx.state.ended
     has_no_history = last_hour.runs == 0  # The metrics window then decides alone.
-    return last_hour.failed > allowed_share * last_hour.runs or has_no_history
+    # The counts include quick requests, which earn no budget.
+    return last_hour.failed > allowed_share * last_hour.runs * ctx.run_share or has_no_history
 
 
 def count_ended(ctx: DecisionContext) -> Ended:
@@ -50,7 +51,7 @@ def count_ended(ctx: DecisionContext) -> Ended:
     seconds = min(ctx.elapsed, MAX_COUNTED_INTERVALS * ctx.passes * ctx.policy.interval_seconds)
     decay = exp(-seconds / LONG_TERM_SECONDS)
     new_runs = ctx.amount(SignalName.REQUEST_RATE_60) * seconds
-    new_failures = new_runs * min(ctx.amount(SignalName.ERROR_RATIO), 1.0)
+    new_failures = new_runs * min(ctx.failed_share, 1.0)
     return Ended(
         runs=decay * previous.runs + new_runs,
         failed=decay * previous.failed + new_failures,

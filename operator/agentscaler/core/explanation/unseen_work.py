@@ -1,0 +1,76 @@
+"""What the user reads if the metrics may not show the work: the cause, and how to make that work visible.
+
+The text is a line of the ObjectivesMet condition, because objectives that are measured on other requests than the
+agent's work are not known to be met. `estimators.demand.seen_work` finds the causes. This module chooses the words.
+
+For example, a service behind a gate answers 202 and works in a task. The user is told to list its model providers, so
+that the gate can count the tasks by their calls.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from agentscaler.api.conditions import Reason
+from agentscaler.core.estimators.demand import seen_work
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.runs import TARGET_FACTOR
+from agentscaler.core.model.wording import rounded
+
+_COUNT_CALLS = "set spec.gate.providers, and set spec.tuning.workers.initial to the runs that a pod executes at once"
+"""The remedy for work that continues after its response."""
+_EARLY_RESPONSES = (
+    "The agent responds before its work is done, as with status 202, and that work is not counted. To count it by its "
+    f"model calls, {_COUNT_CALLS}. If those requests start no work, leave them out of spec.gate.runs."
+)
+"""The message for a gate that sees early responses, but no model calls."""
+_STOPPED_WITHOUT_GAUGE = (
+    "Runs have abruptly stopped completing. Either the traffic has ended or they hang, so no pod is removed for 15 "
+    "minutes. To tell the two apart, name a gauge of the runs in flight in spec.signals.overrides.inFlight, or add "
+    "spec.gate."
+)
+"""The message for a service whose runs are visible only when they end."""
+_STOPPED_WITH_GAUGE = "Runs are in flight, but have stopped completing. Check the agent and its model provider."
+"""The message for a service whose hanging runs count as load, but have no latency yet."""
+_REMEDY_WITH_GATE = (
+    f"If the agent works after its response, {_COUNT_CALLS}. If its runs are not POST requests, event streams or "
+    "WebSockets, select them in spec.gate.runs."
+)
+"""How to make the runs of a service with a gate visible."""
+_REMEDY_WITHOUT_GATE = (
+    f"If the agent streams or uses WebSockets, add spec.gate. If it works after its response, also {_COUNT_CALLS}. "
+    "Alternatively, time whole runs in the agent, and name that histogram in spec.signals.overrides.requests, duration "
+    "and latency."
+)
+"""The same for a service with only its own metrics."""
+
+
+class UnseenWork(NamedTuple):
+    """Why the objectives are not known to be met."""
+
+    reason: Reason
+    message: str
+
+
+def unseen_work(ctx: DecisionContext) -> UnseenWork | None:
+    """Return the most specific cause for which the objectives may miss the work, or None if there is none."""
+    if seen_work.has_uncounted_jobs(ctx):
+        return UnseenWork(Reason.WORK_NOT_VISIBLE, _EARLY_RESPONSES)
+    if not ctx.state.has_seen_run:
+        return UnseenWork(Reason.NO_RUNS_YET, _no_run_seen(ctx))
+    if seen_work.have_runs_stopped(ctx):
+        message = _STOPPED_WITHOUT_GAUGE if seen_work.may_hang_unseen(ctx) else _STOPPED_WITH_GAUGE
+        return UnseenWork(Reason.WORK_NOT_VISIBLE, message)
+    return None
+
+
+def _no_run_seen(ctx: DecisionContext) -> str:
+    """Return the message for a service of which the operator has never seen a run."""
+    if seen_work.has_only_quick_requests(ctx):
+        cause = (
+            f"No run has been seen yet, only requests of less than {rounded(ctx.quick_seconds)} s. If those are the "
+            f"runs, tighten spec.objectives.latency to at most {TARGET_FACTOR} times their duration."
+        )
+    else:
+        cause = "No run has been seen yet. That needs no action if the service has had no work."
+    return f"{cause} {_REMEDY_WITH_GATE if ctx.policy.has_inbound_gate else _REMEDY_WITHOUT_GATE}"

@@ -1,0 +1,117 @@
+"""Work that the metrics miss keeps its pods, until the user follows the message. API server and Prometheus are real."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from dataclasses import replace
+
+import pytest
+
+from agentscaler.controller.observe import discovery, wrong_framework
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
+from harness import tools
+from harness.cluster import ControlPlane
+from harness.prometheus import Prometheus
+from tests.support.controller.scraped import ScrapedStage
+from tests.support.signals import exporters
+
+FOUND = 4
+TUNING = {"replicas": {"min": 1}, "workers": {"initial": 4}}
+
+
+def stream(requests, in_flight):
+    """The exporter stops its timer at the headers. The agent also times whole runs, under a name of its own."""
+    yield from exporters.flask([replace(each, seconds=min(each.seconds, 0.08)) for each in requests], in_flight)
+    for each in requests:
+        if each.method == "POST":
+            yield from exporters.timed("chat_seconds", {}, each, exporters.LONG_BOUNDS)
+
+
+def with_unknown_gauge(requests, in_flight):
+    yield from exporters.flask(requests, in_flight)
+    yield "open_chats", {}, in_flight
+    yield "process_resident_memory_bytes", {}, 1e8
+
+
+IMAGES: dict[str, exporters.Model] = {"stream": stream, "flask": with_unknown_gauge}
+
+
+@pytest.fixture
+async def stage(cluster: ControlPlane, namespace: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ScrapedStage]:
+    for module in (discovery, wrong_framework):
+        monkeypatch.setattr(module, "PATIENCE_SECONDS", 120.0)
+    with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
+        made = ScrapedStage(cluster, namespace, prometheus, IMAGES)
+        yield made
+        made.close()
+        for collector in made.collectors:
+            await collector.close()
+
+
+async def adopt(stage, image, rate):
+    stage.deploy("one", image, rate=rate, replicas=FOUND)
+    await stage.until_rolled_out()
+    stage.scrape(24)
+    stage.adopt("one", tuning=TUNING)
+
+
+def condition(stage, kind):
+    return next((each for each in stage.status().get("conditions", ()) if each["type"] == kind), {})
+
+
+def replicas(stage):
+    return stage.deployment()["spec"]["replicas"]
+
+
+async def until_floor_holds(stage):
+    await stage.until(lambda: condition(stage, "ScalingLimited").get("reason") == "NoRunsYet", "the floor")
+    assert replicas(stage) == FOUND
+
+
+async def test_a_timer_that_stops_early_keeps_the_pods_until_whole_runs_are_named(stage):
+    await adopt(stage, "stream", rate=0.8)
+    await until_floor_holds(stage)
+    assert "Requests take about 0.08 s" in condition(stage, "ScalingLimited")["message"]
+    status = stage.status()
+    assert (status["diagnosis"], status["lastDecision"]["reason"]) == ("WorkNotVisible", "NoRunsYet")
+    assert (stage.conditions()["Ready"], stage.conditions()["ObjectivesMet"]) == ("True", "Unknown")
+    assert status["memory"]["core"]["found_replicas"] == FOUND
+    assert "spec.signals.overrides.requests, duration and latency" in condition(stage, "ObjectivesMet")["message"]
+
+    whole_runs = {"metric": "chat_seconds", "kind": "Histogram"}
+    overrides = dict.fromkeys(("requests", "duration", "latency"), whole_runs)
+    stage.adopt("one", tuning=TUNING, signals={"overrides": overrides})
+    await stage.until(lambda: replicas(stage) < FOUND, "a scale-in")
+    assert condition(stage, "ObjectivesMet")["reason"] != "NoRunsYet"
+    assert stage.status()["memory"]["core"]["has_seen_run"]
+
+
+@pytest.mark.full
+async def test_an_upgrade_keeps_the_pods_that_a_check_of_the_earlier_release_has_held(stage):
+    await adopt(stage, "stream", rate=0.8)
+    await stage.until(lambda: stage.conditions().get("Ready") == "True", "a decision")
+    conditions = stage.status()["conditions"]
+    next(each for each in conditions if each["type"] == "MetricsAvailable").update(reason="SignalsInvalid")
+    earlier = {"conditions": conditions, "memory": {"core": {"found_replicas": None}}}
+    stage.merge(f"{AGENT_DEPLOYMENTS.path(stage.namespace, 'one')}/status", {"status": earlier})
+    stage.start()
+    await until_floor_holds(stage)
+
+
+async def test_completions_that_stop_keep_the_pods_until_a_gauge_shows_that_none_hangs(stage):
+    await adopt(stage, "flask", rate=3.2)
+    await stage.until(lambda: stage.conditions().get("ObjectivesMet") == "True", "met objectives")
+    stage.scrape(24)
+    await stage.tick(3)
+    before = replicas(stage)
+    stage.services["one"].rate = 0.0
+    await stage.until(lambda: condition(stage, "ScalingLimited").get("reason") == "WorkNotVisible", "the hold")
+    held_at = stage.now
+    assert replicas(stage) >= before >= FOUND
+    assert stage.conditions()["ObjectivesMet"] == "Unknown"
+    assert "spec.signals.overrides.inFlight" in condition(stage, "ObjectivesMet")["message"]
+
+    stage.adopt("one", tuning=TUNING, signals={"overrides": {"inFlight": {"metric": "open_chats", "kind": "Gauge"}}})
+    await stage.until(lambda: replicas(stage) == 1, "a scale-in")
+    assert stage.now - held_at < 400
+    assert stage.conditions()["ObjectivesMet"] == "True"

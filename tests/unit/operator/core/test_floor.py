@@ -1,0 +1,320 @@
+"""The operator removes a pod only if its work is visible. Each remedy that a message gives makes it visible."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+from math import inf
+
+import pytest
+
+from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.target import Target
+from agentscaler.stored import stored_state
+from agentscaler_cli.common.manifest import policy_of
+from tests.support.core.worlds import START, Loop, condition, observe
+
+FOUND = 6
+PASS_SECONDS = 15.0
+
+
+def policy(*, minimum=1, maximum=20, target_seconds=30, replicas=None, **fields):
+    bounds = {"max": maximum} | ({} if minimum is None else {"min": minimum}) | (replicas or {})
+    latency = target_seconds and {"latency": {"quantile": "0.95", "targetMilliseconds": round(1000 * target_seconds)}}
+    spec = {
+        "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "agent"},
+        "objectives": latency or {},
+        "tuning": {"replicas": bounds, "workers": {"initial": 4, "max": 4}},
+    }
+    return policy_of({"spec": spec | fields})
+
+
+def adopt(**fields):
+    return Loop(policy(**fields), Target(FOUND, FOUND, memory_limit_bytes=2**30, grace_seconds=600, adopted=True))
+
+
+def requests(rate, seconds, **more):
+    """Return the signals of a steady flow of requests."""
+    rates = {f"request_rate_{window}": rate for window in (60, 120, 300, 600)}
+    duration = seconds if rate else Health.IDLE
+    return rates | {"in_flight": rate * seconds, "service_time": duration, "latency": duration} | more
+
+
+QUICK = requests(1.5, 0.08)
+RUNS = requests(0.25, 8.0)
+NOTHING = requests(0.0, 0.0)
+
+
+def run(loop, minutes, signals, *, has_gauge=True, buckets=()):
+    """Make the decisions of some minutes, and return the last one."""
+    for _ in range(round(60 * minutes / PASS_SECONDS)):
+        pods = dict.fromkeys(("pods_reporting", "targets", "targets_up"), float(loop.target.replicas))
+        seen = observe(loop.now + PASS_SECONDS, **pods, **signals)
+        in_flight = replace(seen.signal(SignalName.IN_FLIGHT), derived=not has_gauge)
+        seen = replace(seen, signals={**seen.signals, SignalName.IN_FLIGHT: in_flight}, service_buckets=buckets)
+        decision = loop.tick(seen, seconds=PASS_SECONDS)
+    return decision
+
+
+def pods(loop):
+    return loop.target.replicas
+
+
+def objectives(decision):
+    met = condition(decision, ConditionType.OBJECTIVES_MET)
+    return met.status, met.reason
+
+
+def message(decision, kind=ConditionType.OBJECTIVES_MET):
+    return condition(decision, kind).message
+
+
+def restart(loop):
+    loop.state = stored_state.decode(json.loads(json.dumps(stored_state.encode(loop.state))))
+
+
+class TestBeforeTheFirstRun:
+    @pytest.mark.parametrize("signals", [QUICK, NOTHING], ids=["quick requests", "no requests"])
+    def test_the_pods_stay(self, signals):
+        loop = adopt()
+        decision = run(loop, 30, signals)
+        assert {each.settings.replicas for each in loop.decisions} == {FOUND}
+        assert (decision.diagnosis, decision.reason) == (Diagnosis.WORK_NOT_VISIBLE, Reason.NO_RUNS_YET)
+        assert objectives(decision) == (None, Reason.NO_RUNS_YET)
+        assert "add spec.gate" in message(decision)
+
+    def test_status_says_how_many_would_do_how_long_requests_take_and_what_ends_the_floor(self):
+        limited = condition(run(adopt(minimum=None), 10, QUICK), ConditionType.SCALING_LIMITED)
+        assert (limited.status, limited.reason) == (True, Reason.NO_RUNS_YET)
+        for part in ("the 6 replicas", "1 would do", "about 0.08 s", "has seen a run", "spec.tuning.replicas.min"):
+            assert part in limited.message
+
+    def test_a_drifting_run_time_does_not_change_the_message(self):
+        loop = adopt()
+        before = message(run(loop, 10, QUICK), ConditionType.SCALING_LIMITED)
+        assert message(run(loop, 1, requests(1.5, 0.09)), ConditionType.SCALING_LIMITED) == before
+        assert "about 0.2 s" in message(run(loop, 1, requests(1.5, 0.2)), ConditionType.SCALING_LIMITED)
+
+    def test_a_quick_service_scales_out_and_returns_to_the_floor(self):
+        loop = adopt()
+        run(loop, 5, requests(100.0, 0.5))
+        assert pods(loop) > 12
+        run(loop, 20, QUICK)
+        assert pods(loop) == FOUND
+
+    def test_a_tighter_target_makes_the_requests_of_a_quick_service_runs(self):
+        loop = adopt()
+        assert "tighten spec.objectives.latency to at most 30 times" in message(run(loop, 10, QUICK))
+        loop.policy = policy(target_seconds=30 * 0.08)
+        assert objectives(run(loop, 10, QUICK))[0] is True
+        assert pods(loop) == 1
+
+    def test_without_a_latency_objective_every_request_is_a_run(self):
+        loop = adopt(target_seconds=None)
+        assert objectives(run(loop, 10, QUICK))[0] is True
+        assert pods(loop) == 1
+
+    def test_quick_failures_and_slow_outliers_are_no_proof(self):
+        loop = adopt()
+        run(loop, 20, QUICK | {"error_ratio": 0.005}, buckets=((0.1, 0.9), (1.0, 0.998), (inf, 1.0)))
+        assert pods(loop) == FOUND
+
+    def test_open_requests_that_chance_explains_are_no_proof(self):
+        loop = adopt()
+        run(loop, 20, requests(0.9, 0.5, in_flight=3.0))
+        assert pods(loop) == FOUND
+
+    def test_a_stated_maximum_wins_and_the_pods_return_when_it_is_raised(self):
+        loop = adopt(maximum=3)
+        assert "maximum" not in message(run(loop, 10, QUICK), ConditionType.SCALING_LIMITED)
+        assert pods(loop) == 3
+        loop.policy = policy()
+        run(loop, 1, QUICK)
+        assert pods(loop) == FOUND
+
+    @pytest.mark.parametrize("count", [2, 9])
+    def test_a_count_that_the_user_sets_is_the_new_floor(self, count):
+        by_spec, by_hand = adopt(), adopt()
+        for loop in (by_spec, by_hand):
+            run(loop, 5, QUICK)
+        by_spec.policy = replace(by_spec.policy, replicas=replace(by_spec.policy.replicas, manual=count))
+        by_hand.target = replace(by_hand.target, replicas=count, ready_replicas=count)
+        for loop in (by_spec, by_hand):
+            run(loop, 20, QUICK)
+            assert pods(loop) == count
+
+    def test_a_scale_out_that_a_restart_has_lost_does_not_raise_the_floor(self):
+        loop = adopt()
+        run(loop, 5, QUICK)
+        restart(loop)
+        loop.target = replace(loop.target, replicas=9, ready_replicas=9, sized_by_us=True)
+        run(loop, 20, QUICK)
+        assert pods(loop) == FOUND
+
+    def test_an_object_of_an_earlier_release_gets_no_floor(self):
+        loop = adopt(minimum=None)
+        loop.state = replace(loop.state, decided_at=START)
+        run(loop, 10, QUICK)
+        assert pods(loop) == 1
+
+
+class TestProof:
+    @pytest.mark.parametrize(
+        ("signals", "buckets"),
+        [
+            (RUNS, ()),
+            (requests(10.0, 0.3), ((0.1, 0.97), (1.0, 0.97), (10.0, 1.0))),
+            (requests(0.0, 0.0, in_flight=2.0), ()),
+            (QUICK | {"background_runs": 2.0}, ()),
+        ],
+        ids=["mean", "beside quick requests", "still open", "model calls"],
+    )
+    def test_a_run_ends_the_floor(self, signals, buckets):
+        loop = adopt()
+        assert objectives(run(loop, 20, signals, buckets=buckets))[0] is True
+        assert pods(loop) <= 2
+
+    def test_a_run_is_remembered_across_a_night_a_release_and_a_restart(self):
+        loop = adopt()
+        run(loop, 0.25, RUNS)
+        restart(loop)
+        loop.target = replace(loop.target, image="agent:2")
+        assert objectives(run(loop, 30, QUICK))[0] is True
+        assert pods(loop) == 1
+
+    def test_an_adopted_workload_also_needs_a_minimum(self):
+        loop = adopt(minimum=None)
+        decision = run(loop, 20, RUNS)
+        limited = condition(decision, ConditionType.SCALING_LIMITED)
+        assert (pods(loop), objectives(decision)[0], limited.reason) == (FOUND, True, Reason.BOUNDED_MIN)
+        for part in ("1 would do", "Runs take about 8 s", "set spec.tuning.replicas.min"):
+            assert part in limited.message
+        loop.policy = policy(minimum=1)
+        run(loop, 5, RUNS)
+        assert pods(loop) == 1
+        loop.policy = policy(minimum=None)
+        run(loop, 5, RUNS)
+        assert pods(loop) == 1, "the floor has ended for good"
+
+    def test_a_workload_that_the_operator_creates_needs_no_minimum(self):
+        template = {"spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
+        assert not policy_of({"spec": {"template": template}}).replicas.is_min_unstated
+
+
+class TestGate:
+    UNUSED = NOTHING | {"idle_time": 500.0}
+
+    def test_an_unused_service_shrinks_and_its_pods_return_with_requests_that_are_no_runs(self):
+        loop = adopt(gate={})
+        assert run(loop, 10, self.UNUSED).diagnosis is Diagnosis.IDLE
+        assert pods(loop) == 1
+        run(loop, 1, NOTHING | {"idle_time": 5.0})
+        assert pods(loop) == 1, "a new pod is no request"
+        run(loop, 0.25, QUICK | {"idle_time": 1.0})
+        assert pods(loop) == FOUND
+
+    def test_a_first_run_does_not_bring_the_pods_back(self):
+        loop = adopt(gate={})
+        run(loop, 10, self.UNUSED)
+        run(loop, 0.25, NOTHING | {"idle_time": 0.0, "in_flight": 1.0})
+        run(loop, 1, requests(0.02, 8.0, idle_time=3.0))
+        assert {each.settings.replicas for each in loop.decisions[-5:]} == {1}
+
+    def test_open_requests_that_the_gate_does_not_count_keep_the_pods(self):
+        loop = adopt(gate={})
+        assert "spec.gate.runs" in message(run(loop, 20, NOTHING | {"idle_time": 0.0}))
+        assert pods(loop) == FOUND
+
+    def test_an_unused_service_without_a_minimum_keeps_its_pods(self):
+        loop = adopt(gate={}, minimum=None)
+        run(loop, 20, self.UNUSED)
+        assert pods(loop) == FOUND
+
+
+class TestEarlyResponses:
+    """Some runs are synchronous, so the floor has ended. The other requests start a job."""
+
+    JOBS = requests(1.0, 2.0, early_response_rate=0.75, idle_time=0.0)
+
+    def held(self, **signals):
+        loop = adopt(gate={})
+        decision = run(loop, 20, self.JOBS | signals)
+        assert (pods(loop), decision.diagnosis) == (FOUND, Diagnosis.WORK_NOT_VISIBLE)
+        assert objectives(decision) == (None, Reason.WORK_NOT_VISIBLE)
+        return loop, message(decision)
+
+    def test_providers_and_initial_workers_scale_the_jobs_both_ways(self):
+        loop, remedy = self.held()
+        assert "spec.gate.providers" in remedy
+        assert "spec.tuning.workers.initial" in remedy
+        loop.policy = policy(gate={"providers": ["openai"]})
+        counted = self.JOBS | {"provider_call_rate": 1.0}
+        assert objectives(run(loop, 5, counted | {"background_runs": 24.0}))[0] is True
+        assert pods(loop) > FOUND
+        run(loop, 20, counted | {"background_runs": 6.0})
+        assert 2 <= pods(loop) < FOUND
+
+    def test_providers_that_the_calls_bypass_count_nothing(self):
+        self.held(provider_call_rate=0.0, background_runs=0.0)
+
+    def test_the_pods_can_leave_once_the_requests_are_no_runs(self):
+        loop, remedy = self.held()
+        assert "spec.gate.runs" in remedy
+        assert objectives(run(loop, 10, RUNS | {"early_response_rate": 0.0}))[0] is True
+        assert pods(loop) == 1
+
+
+class TestCompletionsStop:
+    BUSY = requests(2.0, 8.0)
+    SILENT = BUSY | {"request_rate_60": 0.0, "in_flight": 0.0}
+    BUCKETS = ((1.0, 0.0), (10.0, 1.0))
+
+    def busy(self, *, has_gauge, signals=BUSY):
+        loop = adopt()
+        run(loop, 10, signals, has_gauge=has_gauge, buckets=self.BUCKETS)
+        assert pods(loop) >= 5
+        return loop, pods(loop)
+
+    @pytest.mark.parametrize(
+        "silent", [SILENT, requests(10.0, 0.01, run_share=0.0)], ids=["no request", "only quick requests"]
+    )
+    def test_without_a_gauge_the_pods_stay_for_15_minutes(self, silent):
+        loop, before = self.busy(has_gauge=False)
+        decision = run(loop, 13, silent, has_gauge=False, buckets=self.BUCKETS)
+        assert (pods(loop), decision.diagnosis) == (before, Diagnosis.WORK_NOT_VISIBLE)
+        assert objectives(decision) == (None, Reason.WORK_NOT_VISIBLE)
+        assert "spec.signals.overrides.inFlight, or add spec.gate" in message(decision)
+        assert objectives(run(loop, 2, silent, has_gauge=False, buckets=self.BUCKETS))[0] is True
+        assert pods(loop) == 1
+
+    def test_the_hold_ends_when_runs_complete_again(self):
+        loop, _ = self.busy(has_gauge=False)
+        run(loop, 5, self.SILENT, has_gauge=False, buckets=self.BUCKETS)
+        assert objectives(run(loop, 0.25, self.BUSY, has_gauge=False, buckets=self.BUCKETS))[0] is True
+
+    def test_a_load_that_fades_is_no_sign_of_hanging_runs(self):
+        loop, _ = self.busy(has_gauge=False)
+        run(loop, 10, requests(0.01, 8.0), has_gauge=False, buckets=self.BUCKETS)
+        assert objectives(run(loop, 10, NOTHING, has_gauge=False))[0] is True
+        assert pods(loop) == 1
+
+    def test_a_gauge_or_a_gate_shows_that_the_traffic_has_ended(self):
+        loop, _ = self.busy(has_gauge=True)
+        assert objectives(run(loop, 5, self.SILENT))[0] is True
+        assert pods(loop) == 1
+
+    def test_a_gauge_or_a_gate_keeps_the_pods_for_as_long_as_runs_hang(self):
+        loop, before = self.busy(has_gauge=True)
+        hanging = NOTHING | {"in_flight": 4.0 * before, "latency": Health.EMPTY, "service_time": Health.EMPTY}
+        assert objectives(run(loop, 30, hanging)) == (None, Reason.WORK_NOT_VISIBLE)
+        assert pods(loop) >= before
+
+
+@pytest.mark.parametrize(("run_share", "status"), [(0.001, True), (0.03, False)], ids=["one run", "many runs"])
+def test_quick_requests_do_not_make_a_miss_certain(run_share, status):
+    loop = Loop(policy(), Target(1, 1, memory_limit_bytes=2**30), ControllerState(has_seen_run=True))
+    signals = requests(10.0, 0.05, latency=48.0, run_share=run_share)
+    assert objectives(run(loop, 4, signals))[0] is status
