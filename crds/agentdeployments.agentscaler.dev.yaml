@@ -1546,8 +1546,15 @@ spec:
                   exporter:
                     maxLength: 64
                     type: string
-                    description: The library or mesh proxy whose metrics the operator has recognized, for example express-prom-bundle.
-                      Omitted if only overrides name the metrics.
+                    description: The library or mesh proxy whose metrics the operator has recognized, for example django-prometheus.
+                      It is request-histogram if the metrics do not show the library. Omitted if only overrides name the metrics.
+                  runMethod:
+                    enum:
+                    - POST
+                    - Any
+                    type: string
+                    description: POST if runs have been seen as POST requests. Any if POST has none, and the long requests
+                      of any method are the runs. Omitted until one of these is known, and the operator then reads POST requests.
                   inputs:
                     maxProperties: 8
                     type: object
@@ -1660,7 +1667,7 @@ spec:
                     maxLength: 64
                     type: string
                     description: Fingerprint of the release and the spec whose runs have confirmed these metrics. Omitted
-                      until they have.
+                      until they have, and while the operator still looks for better ones.
               effective:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

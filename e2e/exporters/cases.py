@@ -5,12 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
-BUCKETS = [3, 7.5, 15, 30, 60, 120]
+BUCKETS = [1, 3, 7.5, 15, 30, 60, 120]
 """What the warnings suggest for a target of 30 seconds."""
 SPRING_BUCKETS = (
-    "management.metrics.distribution.slo.http.server.requests=3000ms,7500ms,15000ms,30000ms,60000ms,120000ms"
+    "management.metrics.distribution.slo.http.server.requests=1000ms,3000ms,7500ms,15000ms,30000ms,60000ms,120000ms"
 )
 FASTAPI = "prometheus-fastapi-instrumentator"
+SHAPE = "request-histogram"
+ADD_BUCKETS = "Give that histogram the buckets 1, 3, 7.5, 15, 30, 60, 120."
+UNKNOWN_LIBRARY = "do not show which library records them"
+STOPS_EARLY = "stops its timer when the view returns"
 
 
 @dataclass(frozen=True)
@@ -33,6 +37,8 @@ class Case:
     """The name of the latency histogram, if the case is about its spelling."""
     routes: tuple[str, ...] = ("POST /run",)
     """The requests of one run. `{number}` stands for the number of the run."""
+    quick_rate: float = 0.0
+    """The quick requests per second that the mapping selects in addition to the runs. Each takes 0.1 s."""
     hold: str = ""
     """A part of the expected message, if the mapped metrics omit most of the work."""
 
@@ -59,6 +65,10 @@ def instrumentator(latency: tuple[float, float], *warnings: str, **more: Any) ->
     return Case("fastapi", FASTAPI, latency, warnings, variables={"EXPORTER": "instrumentator"}, **more)
 
 
+def shape(program: str, latency: tuple[float, float], *warnings: str, **more: Any) -> Case:
+    return Case(program, SHAPE, latency, (*warnings, UNKNOWN_LIBRARY), **more)
+
+
 CASES = {
     "opentelemetry": opentelemetry("http_server_request_duration_seconds"),
     "opentelemetry-old": opentelemetry("http_server_duration_milliseconds", is_stable=False),
@@ -66,7 +76,6 @@ CASES = {
     # The histograms of FastAPI and Django have no status, so their p95 is that of the slower, failed runs.
     "fastapi": instrumentator(
         (3, 4),
-        "probes lower the measured latency. Pass excluded_handlers=",
         "Pass should_group_status_codes=False",
         "Pass inprogress_labels=True",
         options={"instrumentator": {"should_instrument_requests_inprogress": True}},
@@ -92,44 +101,43 @@ CASES = {
         },
         metric="http_request_duration_seconds",
     ),
-    "flask": Case("flask", "prometheus-flask-exporter", (0.5, 1), (f"Pass buckets={BUCKETS} to",)),
-    "flask-fixed": Case("flask", "prometheus-flask-exporter", (0, 3), options={"buckets": BUCKETS}),
-    "django": Case("django", "django-prometheus", (2.5, 5)),
-    "django-buckets": Case("django", "django-prometheus", (3, 7.5), options={"PROMETHEUS_LATENCY_BUCKETS": BUCKETS}),
-    "express": Case(
-        "express",
-        "express-prom-bundle",
-        (0.3, 1.5),
-        (f"Pass buckets: {BUCKETS} to", "Pass includeMethod: true"),
-        counts_probes=True,
+    "fastapi-histogram-only": shape(
+        "fastapi",
+        (0.5, 1),
+        options={"instrumentator": {"should_group_status_codes": False}, "latency": {"buckets": BUCKETS}},
+        variables={"EXPORTER": "instrumentator"},
     ),
-    "express-paths": Case("express", "express-prom-bundle", (0, 3), options={"includePath": True, "buckets": BUCKETS}),
-    "express-fixed": Case(
-        "express", "express-prom-bundle", (0, 3), options={"includeMethod": True, "buckets": BUCKETS}
+    "flask": Case("flask", "prometheus-flask-exporter", (0.5, 1), (f"Pass buckets={BUCKETS} to", STOPS_EARLY)),
+    "flask-fixed": Case("flask", "prometheus-flask-exporter", (0, 3), (STOPS_EARLY,), {"buckets": BUCKETS}),
+    "django": Case("django", "django-prometheus", (2.5, 5), (STOPS_EARLY,)),
+    "django-buckets": Case(
+        "django", "django-prometheus", (3, 7.5), (STOPS_EARLY,), {"PROMETHEUS_LATENCY_BUCKETS": BUCKETS}
     ),
-    "express-streams": Case(
+    "express": shape("express", (0.3, 1.5), ADD_BUCKETS, counts_probes=True),
+    "express-paths": shape("express", (0, 3), options={"includePath": True, "buckets": BUCKETS}),
+    "express-fixed": shape("express", (0, 3), options={"includeMethod": True, "buckets": BUCKETS}),
+    "express-streams": shape(
         "express",
-        "express-prom-bundle",
-        None,
+        (0, 3),
         options={"includeMethod": True, "includePath": True, "buckets": BUCKETS},
         routes=("POST /start", "GET /run"),
-        hold="more time in other requests, such as GET streams",
+        quick_rate=2.0,
     ),
     "express-ids": Case(
         "express",
-        "express-prom-bundle",
+        SHAPE,
         None,
         options={"includeMethod": True, "includePath": True, "buckets": BUCKETS},
         routes=("POST /threads/thread_x{number}/run",),
         hold="The path label probably contains IDs",
     ),
-    "go": Case("go", "promhttp", (0.5, 1), ("Set Buckets: []float64{3, 7.5, 15, 30, 60, 120}",), has_gauge=True),
-    "go-fixed": Case("go", "promhttp", (0, 3), options={"Buckets": BUCKETS}, has_gauge=True),
-    "go-native": Case(
-        "go", "promhttp", (0.55, 0.75), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
+    "go": shape("go", (0.5, 1), ADD_BUCKETS, has_gauge=True),
+    "go-fixed": shape("go", (0, 3), options={"Buckets": BUCKETS}, has_gauge=True),
+    "go-native": shape(
+        "go", (0.55, 0.75), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
     ),
-    "go-by-hand": Case(
-        "go", "promhttp", (3, 7.5), options={"Buckets": BUCKETS}, variables={"STATUS_LABEL": "status"}, has_gauge=True
+    "go-by-hand": shape(
+        "go", (3, 7.5), options={"Buckets": BUCKETS}, variables={"STATUS_LABEL": "status"}, has_gauge=True
     ),
     "spring": Case(
         "spring",

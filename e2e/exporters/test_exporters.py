@@ -185,7 +185,7 @@ def test_exporter(results: Results, name: str) -> None:
     for warning, expected in zip(metrics.get("warnings", ()), case.warnings, strict=True):
         assert expected in warning
 
-    rate = RUN_RATE + PROBE_RATE * case.counts_probes
+    rate = RUN_RATE + PROBE_RATE * case.counts_probes + case.quick_rate
     failed_rate = RUN_RATE * (0.3 if case.sees_429 else 0.2)
     assert values["requestRate60"] == pytest.approx(rate, rel=0.1)
     assert values["errorRatio"] == pytest.approx(failed_rate / rate, abs=0.03)

@@ -23,9 +23,11 @@ async def health() -> None:
 
 
 def use_instrumentator() -> None:
-    from prometheus_fastapi_instrumentator import Instrumentator
+    from prometheus_fastapi_instrumentator import Instrumentator, metrics
 
     instrumentator = Instrumentator(**OPTIONS.get("instrumentator", {}))
+    if "latency" in OPTIONS:
+        instrumentator.add(metrics.latency(**OPTIONS["latency"]))
     instrumentator.instrument(app, **OPTIONS.get("instrument", {})).expose(app)
 
 

@@ -103,8 +103,11 @@ class MetricsStatus(Model):
     """The metrics from which the operator reads the runs of a service without a gate."""
 
     exporter: _Word | None = None
-    """The library or mesh proxy whose metrics the operator has recognized, for example express-prom-bundle. Omitted if
-    only overrides name the metrics."""
+    """The library or mesh proxy whose metrics the operator has recognized, for example django-prometheus. It is
+    request-histogram if the metrics do not show the library. Omitted if only overrides name the metrics."""
+    run_method: Literal["POST", "Any"] | None = None
+    """POST if runs have been seen as POST requests. Any if POST has none, and the long requests of any method are the
+    runs. Omitted until one of these is known, and the operator then reads POST requests."""
     inputs: _Inputs | None = None
     """The metric of each input, with spec.signals.overrides applied, and in the same format."""
     exporter_inputs: _Inputs | None = None
@@ -114,7 +117,8 @@ class MetricsStatus(Model):
     message: _Sentence | None = None
     """What the operator can tune only with the gate sidecar."""
     confirmed_for: _Word | None = None
-    """Fingerprint of the release and the spec whose runs have confirmed these metrics. Omitted until they have."""
+    """Fingerprint of the release and the spec whose runs have confirmed these metrics. Omitted until they have, and
+    while the operator still looks for better ones."""
 
 
 class SignalStatus(Model):

@@ -2,11 +2,32 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from typing import Final
 
 FAILED_STATUS: Final = "5..|0|408|429|499"
 """The status codes of runs that failed for their client: server errors, no response, timeouts and refusals for load."""
+PATH_LABELS: Final = (
+    "handler",
+    "path",
+    "route",
+    "http_route",
+    "http.route",
+    "http_target",
+    "http.target",
+    "uri",
+    "url_rule",
+    "view",
+    "exported_endpoint",
+    "endpoint",
+)
+"""The labels in which exporters record a request's path or route."""
+SHAPE: Final = "request-histogram"
+"""The name of an exporter whose series have the usual shape, and do not prove which library has written them."""
+MAX_PREFIXES: Final = 5
+"""Limit on the histograms with an unknown prefix that are read for one object. The pods choose these names."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -25,28 +46,28 @@ class Exporter:
     scale: str | None = None
     """The factor that converts durations to seconds."""
 
-    identified_by: tuple[str, ...]
-    """The labels that the counted requests have. They tell apart the exporters that share a metric name."""
+    identified_by: tuple[str, ...] | None
+    """The labels that the counted requests have. None if only the marker identifies the exporter."""
     marker: str = ""
     """A series that identifies the exporter before its first request."""
     is_sidecar: bool = False
     """Whether it is the proxy of a service mesh. An exporter in the service itself takes precedence."""
+    is_guess: bool = False
+    """Whether the histogram has an unknown prefix. It may time something else, so every other exporter goes first."""
 
     status_label: str
+    other_status_labels: tuple[str, ...] = ()
+    """Alternatives, if the library is unknown. The status may then be in the histogram or in a counter."""
     failed: str = f"~{FAILED_STATUS}"
     succeeded: str = "~[23].."
     method_label: str = ""
     run_method: str = "POST"
-    path_label: str = ""
-    """It separates probes from runs if the series have no method label."""
     matchers: tuple[tuple[str, str], ...] = ()
     """What every input selects."""
 
     buckets_fix: str
     """How to add buckets. `{seconds}`, `{milliseconds}` and `{durations}` stand for bounds around the target."""
-    probes_fix: str = ""
-    """How to keep probes out of a histogram without labels. Empty if the exporter records no probes."""
-    gauge_fix: str = ""
+    gauge_fix: str = "Give it a label for the method, or keep /metrics out of it."
     """How to keep scrapes out of a gauge without labels."""
     status_fix: str = ""
     """How to record exact status codes instead of classes such as 4xx."""
@@ -67,7 +88,7 @@ def _with_underscores(row: Exporter) -> Exporter:
         row,
         histograms=translated(row.histograms),
         gauges=translated(row.gauges),
-        identified_by=translated(row.identified_by),
+        identified_by=translated(row.identified_by or ()),
         status_label=row.status_label.replace(".", "_"),
         method_label=row.method_label.replace(".", "_"),
     )
@@ -80,19 +101,47 @@ def _in_seconds(*names: str) -> tuple[str, ...]:
 
 _VIEW: Final = "Add a view to the MeterProvider that sets its bucket boundaries to"
 _ACTIVE_REQUESTS: Final = ("http.server.active_requests", "http.server.active_requests__request_")
-_PROMHTTP: Final = Exporter(
-    name="promhttp",
+_STOPS_AT_RETURN: Final = (
+    "stops its timer when the view returns, so a streamed run looks short. If the service streams, time the whole "
+    "stream in a histogram of your own and name it in spec.signals.overrides, or add spec.gate."
+)
+_SHAPE: Final = Exporter(
+    name=SHAPE,
     histograms=("http_request_duration_seconds", "request_duration_seconds"),
-    gauges=("http_requests_in_flight", "http_in_flight_requests", "in_flight_requests"),
-    identified_by=("code",),
-    status_label="code",
+    counters=("http_requests_total", "api_requests_total"),
+    gauges=(
+        "http_requests_in_flight",
+        "http_in_flight_requests",
+        "in_flight_requests",
+        "http_requests_in_progress",
+        "http_requests_inprogress",
+    ),
+    identified_by=None,
+    status_label="status",
+    other_status_labels=(
+        "code",
+        "status_code",
+        "http_status",
+        "http_status_code",
+        "response_code",
+        "http_response_code",
+    ),
     method_label="method",
     run_method="~post|POST",
-    path_label="handler",
-    buckets_fix="Set Buckets: []float64{{{seconds}}} in its HistogramOpts.",
-    probes_fix='Add the label "method" to it, or instrument only the handler of runs.',
-    gauge_fix="Wrap only the handler of runs in InstrumentHandlerInFlight.",
+    buckets_fix="Give that histogram the buckets {seconds}.",
+    status_fix="Record the exact HTTP status code in that label.",
+    blind_spot="The metrics do not show which library records them. Some libraries time a stream only until its "
+    "headers, or omit a request that its client abandons. Check that yours records both in full, or add spec.gate.",
 )
+_PREFIXED: Final = re.compile(r"(([a-zA-Z_]\w{0,99}_)requests?_(?:duration|latency)_seconds)(?:_count)?", re.ASCII)
+"""The series of a classic or native histogram of requests. The groups are the histogram and its prefix."""
+_OF_CALLS: Final = re.compile(
+    r"client|out(going|bound)|egress|(up|down)stream|external|remote|dependenc|fetch|httpx|provider|openai|anthropic"
+    r"|(^|_)(llm|model|embeddings?|tools?|calls?|backend|db|database|sql|redis|s3)_"
+)
+"""Part of a prefix that suggests the calls that a service makes."""
+LABELS_OF_CALLS: Final = ("provider", "model", "upstream", "peer", "server_address", "url")
+"""The labels that suggest the same. They say where a request went."""
 
 EXPORTERS: Final[tuple[Exporter, ...]] = (
     *_opentelemetry(
@@ -122,13 +171,11 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
         counters=("http_requests_total",),
         gauges=("http_requests_inprogress",),
         plain_histogram="http_request_duration_highr_seconds",
-        identified_by=("handler", "status"),
+        identified_by=None,
         marker="http_request_duration_highr_seconds_count",
         status_label="status",
         method_label="method",
-        path_label="handler",
         buckets_fix="Pass latency_lowr_buckets=[{seconds}] to instrument().",
-        probes_fix='Pass excluded_handlers=["/health", "/metrics"] to Instrumentator(), with the paths of your probes.',
         gauge_fix="Pass inprogress_labels=True to Instrumentator().",
         status_fix="Pass should_group_status_codes=False to Instrumentator().",
     ),
@@ -141,6 +188,7 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
         status_label="status",
         method_label="method",
         buckets_fix="Pass buckets=[{seconds}] to PrometheusMetrics().",
+        blind_spot=f"prometheus-flask-exporter {_STOPS_AT_RETURN}",
     ),
     Exporter(
         name="django-prometheus",
@@ -151,16 +199,7 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
         status_label="status",
         method_label="method",
         buckets_fix="Set PROMETHEUS_LATENCY_BUCKETS = [{seconds}] in the settings.",
-    ),
-    Exporter(
-        name="express-prom-bundle",
-        histograms=("http_request_duration_seconds",),
-        identified_by=("status_code",),
-        status_label="status_code",
-        method_label="method",
-        path_label="path",
-        buckets_fix="Pass buckets: [{seconds}] to promBundle().",
-        probes_fix="Pass includeMethod: true to promBundle().",
+        blind_spot=f"django-prometheus {_STOPS_AT_RETURN}",
     ),
     Exporter(
         name="micrometer",
@@ -172,6 +211,7 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
         ),
         identified_by=("status",),
         status_label="status",
+        failed=f"~{FAILED_STATUS}|UNKNOWN",  # Spring WebFlux records that if the client has disconnected.
         method_label="method",
         buckets_fix="Set management.metrics.distribution.slo.http.server.requests={durations}.",
     ),
@@ -183,18 +223,12 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
         identified_by=("code",),
         status_label="code",
         method_label="method",
-        buckets_fix="In UseHttpMetrics(), set RequestDuration.Histogram to a histogram with the buckets {seconds}.",
+        buckets_fix="In UseHttpMetrics(), set RequestDuration.Histogram to a histogram with the name "
+        "http_request_duration_seconds, the labels code and method, and the buckets {seconds}.",
         blind_spot="prometheus-net records an unhandled exception as status 200, so the error rate can be too low. "
         "Call app.UseExceptionHandler() after app.UseHttpMetrics(), unless the service already does.",
     ),
-    _PROMHTTP,
-    replace(_PROMHTTP, counters=("http_requests_total", "api_requests_total")),
-    *(  # Handwritten middleware has the same names, but rarely promhttp's labels.
-        replace(
-            _PROMHTTP, counters=("http_requests_total",), identified_by=(label,), status_label=label, path_label="path"
-        )
-        for label in ("status", "status_code")
-    ),
+    _SHAPE,
     *_opentelemetry(
         *(
             Exporter(
@@ -240,3 +274,20 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
     ),
 )
 """In order of precedence. Generative AI metrics follow those of HTTP servers, because they count nested runs."""
+
+
+def with_prefixes(names: Iterable[str]) -> list[Exporter]:
+    """Return a row for each histogram of requests among some metric names that is not in the table."""
+    known = {name for each in EXPORTERS for name in each.histograms}
+    prefixes = {found[1]: found[2] for found in map(_PREFIXED.fullmatch, names) if found}
+    unknown = [name for name in sorted(prefixes.keys() - known) if not _OF_CALLS.search(prefixes[name])]
+    return [
+        replace(
+            _SHAPE,
+            histograms=(name,),
+            counters=(f"{prefixes[name]}requests_total",),
+            gauges=(f"{prefixes[name]}requests_in_flight", f"{prefixes[name]}requests_in_progress"),
+            is_guess=True,
+        )
+        for name in unknown[:MAX_PREFIXES]
+    ]

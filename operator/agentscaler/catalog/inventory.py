@@ -9,6 +9,17 @@ Labels = Mapping[str, str]
 
 
 @dataclass(frozen=True, slots=True)
+class Timings:
+    """The requests of one method that a histogram has recorded since its pods started, apart from probes."""
+
+    count: float
+    total: float
+    """The sum of their durations, in the histogram's unit."""
+    long_count: float
+    """The requests that the buckets show not to be quick. 0 if no bucket shows it."""
+
+
+@dataclass(frozen=True, slots=True)
 class Inventory:
     """The series of some metrics, reduced to the labels of interest. A metric without series is absent."""
 
@@ -18,6 +29,8 @@ class Inventory:
     """The highest finite bucket bound of each histogram that has one, in its own unit. Infinite for a native one."""
     lowest_values: Mapping[str, float] = field(default_factory=dict)
     """The lowest recent value of each gauge."""
+    timings: Mapping[str, Mapping[str, Timings]] = field(default_factory=dict)
+    """By histogram, and then by method. Empty without a latency target."""
 
     def values(self, metric: str, label: str) -> set[str]:
         """Return the values that a label has in the series of a metric."""

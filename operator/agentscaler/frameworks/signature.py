@@ -8,7 +8,7 @@ from dataclasses import fields
 from functools import lru_cache
 from typing import Final
 
-from agentscaler.catalog.exporters import EXPORTERS
+from agentscaler.catalog.exporters import EXPORTERS, with_prefixes
 from agentscaler.catalog.metrics import OF_CONTAINERS, Metric, MetricKind, Metrics
 from agentscaler.frameworks import generic
 from agentscaler.frameworks.registry import PRESETS
@@ -86,7 +86,7 @@ def _most_relevant(seen: Collection[str]) -> list[str]:
 def has_other_exporter(framework: str, seen: Collection[str]) -> bool:
     """Return whether the names include the histogram of a known exporter, and no metric of the framework."""
     return names(framework).isdisjoint(seen) and any(
-        f"{name}_count" in seen for each in EXPORTERS for name in each.histograms
+        f"{name}_count" in seen for each in (*EXPORTERS, *with_prefixes(seen)) for name in each.histograms
     )
 
 

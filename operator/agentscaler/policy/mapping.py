@@ -15,6 +15,7 @@ from agentscaler.api.signals import MAX_MATCHERS, Override, Signals
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.status import MetricsStatus
 from agentscaler.api.tuning import Tuning, Workers
+from agentscaler.frameworks.recognition import RunMethod
 from agentscaler.policy import choices
 
 INPUTS: Final = ("requests", "failedRequests", "duration", "latency", "inFlight")
@@ -28,6 +29,8 @@ NEEDS_GATE: Final = (
 NEEDS_GATE_WITH_VARIABLE: Final = "To tune the cache and the circuit breaker, and to measure queue wait, add spec.gate."
 _SIGNS_OF_CONTRACT: Final = frozenset({"appliedGeneration", "workerLimit"})
 """The overrides of an agent that reads its settings, and only has other names for the contract's metrics."""
+_NO_GAUGE: Final = Override(metric="agentscaler_no_gauge", kind="Gauge")
+"""It has no series, so the runs in flight are derived. The preset's own gauge would count only POST requests."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +44,8 @@ class FoundMetrics:
     warnings: tuple[str, ...] = ()
     confirmed_for: str = ""
     """A fingerprint of the release and the spec whose runs have confirmed this. Empty until runs have."""
+    run_method: RunMethod | None = None
+    """Which requests have turned out to be the runs. It outlasts releases."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +107,8 @@ def with_metrics(spec: AgentDeploymentSpec, found: FoundMetrics | None) -> Agent
     workers = tuning.workers or Workers()
     mode = (workers.mode or "Auto") if workers.variable else "Off"
     overrides = {**(signals.overrides or {}), **inputs_of(spec, found)}
+    if found.run_method == "Any":
+        overrides.setdefault("inFlight", _NO_GAUGE)
     return spec.model_copy(
         update={
             "framework": METRICS_ONLY,
@@ -120,6 +127,7 @@ def to_status(spec: AgentDeploymentSpec, found: FoundMetrics | None) -> dict[str
     message = NEEDS_GATE_WITH_VARIABLE if choices.workers_variable(spec) else NEEDS_GATE
     status = {
         "exporter": found.exporter if is_recognized else None,
+        "runMethod": found.run_method if is_recognized else None,
         "inputs": _dumped(inputs),
         "exporterInputs": _dumped(found.inputs) if is_recognized and own_overrides(spec) else None,
         "warnings": list(found.warnings),
@@ -138,7 +146,9 @@ def from_status(status: Mapping[str, Any]) -> FoundMetrics | None:
     inputs = (stored.exporter_inputs or stored.inputs or {}) if stored.exporter else {}
     if stored.exporter and not {"requests", "failedRequests"} <= inputs.keys():
         return None
-    return FoundMetrics(stored.exporter or "", inputs, stored.warnings or (), stored.confirmed_for or "")
+    return FoundMetrics(
+        stored.exporter or "", inputs, stored.warnings or (), stored.confirmed_for or "", stored.run_method
+    )
 
 
 def _measures_own_runs(spec: AgentDeploymentSpec) -> bool:

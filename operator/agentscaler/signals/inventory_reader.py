@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from math import inf, isfinite
 from typing import NamedTuple
 
-from agentscaler.catalog.inventory import Inventory, Labels, Selection
-from agentscaler.catalog.metrics import Metric
+from agentscaler.catalog.exporters import EXPORTERS, Exporter, with_prefixes
+from agentscaler.catalog.inventory import Inventory, Labels, Selection, Timings
+from agentscaler.catalog.metrics import Metric, histogram
+from agentscaler.core.model.runs import quick_seconds
+from agentscaler.frameworks.recognition import has_contract, present, without_probe_paths
 from agentscaler.signals.client.errors import InvalidOverride, QueryError
 from agentscaler.signals.endpoint import Endpoint, OfObject, Owned, instant
 from agentscaler.signals.evaluation.rows import MALFORMED
@@ -35,6 +39,7 @@ class InventoryReader:
 
     def __init__(self, endpoint: Endpoint, request: SignalRequest, at: float) -> None:
         self._endpoint = endpoint
+        self._request = request
         self._namespaces = frozenset([request.namespace])
         self._at = at
         self._dialect = Dialect(
@@ -42,14 +47,13 @@ class InventoryReader:
         )
 
     async def exporters(self) -> Inventory | None:
-        """Return the series of all known exporters, or None if the query fails."""
-        rows = await self._rows(inventory.of_exporters(self._dialect), has_overrides=False)
-        if rows is None:
-            return None
-        series = {name: tuple(each.labels for each in found) for name, found in _of(rows, inventory.SERIES).items()}
-        bounds = {name: _highest_bound(found) for name, found in _of(rows, inventory.BOUNDS).items()}
-        lowest = {name: found[0].value for name, found in _of(rows, inventory.LOWEST).items()}
-        return Inventory(series, bounds, lowest)
+        """Return the series of all exporters that can be recognized, or None if a query fails."""
+        found = await self._series(EXPORTERS)
+        if found is None or has_contract(found):
+            return found
+        if not present(found) and (guesses := with_prefixes(await self._names())):
+            found = await self._series(guesses)
+        return found and await self._with_timings(found)
 
     async def selections(self, overrides: Mapping[str, Metric]) -> dict[str, Selection] | None:
         """Return what each override selects, or None if the query fails or an override is invalid."""
@@ -58,6 +62,43 @@ class InventoryReader:
         except InvalidOverride:
             return None  # The object's own signals report the error.
         return None if rows is None else {name: _selection(rows, name, each) for name, each in overrides.items()}
+
+    async def _series(self, exporters: Sequence[Exporter]) -> Inventory | None:
+        rows = await self._rows(inventory.of_exporters(self._dialect, exporters), has_overrides=False)
+        if rows is None:
+            return None
+        series = {name: tuple(each.labels for each in found) for name, found in _of(rows, inventory.SERIES).items()}
+        bounds = {name: _highest_bound(found) for name, found in _of(rows, inventory.BOUNDS).items()}
+        lowest = {name: found[0].value for name, found in _of(rows, inventory.LOWEST).items()}
+        return Inventory(series, bounds, lowest)
+
+    async def _names(self) -> list[str]:
+        """Return the names of the pods' metrics, or none if the query fails. Some managed services refuse it."""
+        request = self._request
+        text = self._dialect.names(request.namespace, request.workload, request.pods)
+        response = await self._endpoint.ask(text, OfObject(self._namespaces, instant(text, self._at)))
+        try:
+            return [] if isinstance(response, QueryError) else [str(x["metric"]["__name__"]) for x in response.result]
+        except MALFORMED:
+            return []
+
+    async def _with_timings(self, found: Inventory) -> Inventory | None:
+        """Add the durations of each method. Without a latency target, no request is quick, so they show nothing."""
+        limit_seconds = quick_seconds(self._request.latency_target_seconds)
+        subjects = {
+            name: (each.method_label, limit_seconds / float(each.scale or 1))
+            for each in present(found)
+            for name in each.histograms
+            if limit_seconds and found.values(name, each.method_label)
+        }
+        items: list[Item] = []
+        for name, subject in subjects.items():
+            metric = histogram(name, *without_probe_paths(found, name).items())
+            items += inventory.of_timings(self._dialect, metric, *subject)
+        rows = await self._rows(items, has_overrides=False)
+        if rows is None:
+            return None
+        return replace(found, timings={name: _timings(rows, name, *subject) for name, subject in subjects.items()})
 
     async def _rows(self, items: list[Item], *, has_overrides: bool) -> dict[str, list[_Result]] | None:
         rows: dict[str, list[_Result]] = {}
@@ -80,6 +121,21 @@ def _of(rows: Mapping[str, list[_Result]], *kind: str) -> dict[str, list[_Result
     """Return the rows whose names start with these words, by the rest of their names."""
     prefix = row(*kind, "")
     return {name.removeprefix(prefix): found for name, found in rows.items() if name.startswith(prefix)}
+
+
+def _timings(rows: Mapping[str, list[_Result]], name: str, label: str, quick_bound: float) -> dict[str, Timings]:
+    """Return the durations in a histogram, by the values of its label for the method."""
+    counts, sums = (
+        {each.labels.get(label, ""): each.value for each in rows.get(row(kind, name), ())}
+        for kind in (inventory.COUNTS, inventory.SUMS)
+    )
+    # Buckets are cumulative, so the smallest one that holds every quick request holds the fewest runs.
+    not_long = dict(counts)
+    for each in rows.get(row(inventory.BUCKETS, name), ()):
+        method = each.labels.get(label, "")
+        if _number(each.labels.get("le", "inf")) >= quick_bound:
+            not_long[method] = min(not_long.get(method, inf), each.value)
+    return {method: Timings(count, sums.get(method, 0.0), count - not_long[method]) for method, count in counts.items()}
 
 
 def _highest_bound(buckets: Sequence[_Result]) -> float:

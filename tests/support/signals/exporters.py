@@ -6,7 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 Sample = tuple[str, Mapping[str, str], float]
 """A metric name, its labels and its value."""
@@ -47,7 +47,11 @@ def has_runs(requests: Sequence[Requests]) -> bool:
 
 def opentelemetry(requests: Sequence[Requests], in_flight: float) -> Iterator[Sample]:
     for each in requests:
-        labels = {"http_request_method": each.method, "http_response_status_code": str(each.status)}
+        labels = {
+            "http_request_method": each.method,
+            "http_response_status_code": str(each.status),
+            "http_route": each.path,
+        }
         yield from timed("http_server_request_duration_seconds", labels, each, LONG_BOUNDS)
     if has_runs(requests):
         yield "http_server_active_requests", {"http_request_method": "POST"}, in_flight
@@ -137,6 +141,14 @@ def go_middleware(requests: Sequence[Requests], in_flight: float) -> Iterator[Sa
         yield from timed("http_request_duration_seconds", labels, each, LONG_BOUNDS)
 
 
+def starlette(requests: Sequence[Requests], _: float) -> Iterator[Sample]:
+    """starlette_exporter's prefix. Each request also makes one call, which another histogram times."""
+    for each in requests:
+        labels = {"method": each.method, "path": each.path, "status_code": str(each.status)}
+        yield from timed("starlette_request_duration_seconds", labels, each, LONG_BOUNDS)
+        yield from timed("http_client_request_duration_seconds", labels, replace(each, seconds=2), LONG_BOUNDS)
+
+
 def istio(requests: Sequence[Requests], _: float) -> Iterator[Sample]:
     """Probes and scrapes bypass the proxy. Each run makes one outbound call."""
     for each in requests:
@@ -155,6 +167,16 @@ def linkerd(requests: Sequence[Requests], _: float) -> Iterator[Sample]:
             labels = {"direction": direction, "route_name": route, "target_port": port, "status_code": str(each.status)}
             yield "response_total", labels, each.count
             yield from timed("response_latency_ms", labels, each, (*DEFAULT_BOUNDS, 30, 50), 1000)
+
+
+def over_get(model: Model) -> Model:
+    """Return a service whose runs are GET streams. A client starts each with a quick POST request."""
+
+    def samples(requests: Sequence[Requests], _: float) -> Iterable[Sample]:
+        starts = [Requests("POST", "/start", 200, 0.05, each.count) for each in requests if each.method == "POST"]
+        return model([*starts, *(replace(each, method="GET") for each in requests)], 0)
+
+    return samples
 
 
 def together(*models: Model) -> Model:

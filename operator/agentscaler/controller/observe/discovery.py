@@ -2,6 +2,7 @@
 
 The operator looks at the series of an object's current pods until their runs have confirmed the result. It looks again
 only after a release, after a change of the spec, or when the chosen series have ended. So it sends no query at rest.
+The exception is a provisional result, such as a mesh sidecar, which it checks every `QUIET_PAUSE_SECONDS`.
 """
 
 from __future__ import annotations
@@ -16,12 +17,13 @@ from math import inf
 from typing import Final
 
 from agentscaler.api.conditions import Reason
+from agentscaler.api.signals import Override
 from agentscaler.catalog.inventory import Inventory, Selection
 from agentscaler.controller.observe.batch import Reading
 from agentscaler.controller.observe.pod_names import PodNames
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
 from agentscaler.core.model.observation import Health, Observation, SignalName
-from agentscaler.frameworks.recognition import Recognition, has_contract, recognize
+from agentscaler.frameworks.recognition import CONTRACT_COUNTER, Known, Recognition, has_contract, recognize
 from agentscaler.frameworks.unmatched import OVERRIDES_PATH, unmatched
 from agentscaler.policy.mapping import FoundMetrics, MetricCheck
 from agentscaler.signals.collector import Collector
@@ -33,17 +35,21 @@ FIRST_PAUSE_SECONDS: Final = 15.0
 MAX_PAUSE_SECONDS: Final = 60.0
 """The longest pause in seconds, and so the longest delay after a service's first request."""
 QUIET_PAUSE_SECONDS: Final = 600.0
-"""The seconds between two looks at a service that seems quiet while an override matches nothing."""
+"""The seconds between two looks while the result is provisional, or an override matches nothing."""
 LATE_SERIES_SECONDS: Final = 60.0
-"""The seconds by which the series of a service's own exporter can follow those of a mesh sidecar or an override."""
+"""The seconds by which the series of a service's own exporter can follow those of a fallback or an override."""
 MAX_LOOKS_PER_PASS: Final = 10
 """Limit on the objects that are looked at together. After an upgrade of the operator, all may be due."""
 PATIENCE_SECONDS: Final = 0.5
 """How long a pass waits for these queries. A later result appears in the object's next pass."""
+RULES_VERSION: Final = 2
+"""Raise it if the mappings that an earlier version of the operator has confirmed must be checked again."""
 MAX_WARNING_LENGTH: Final = 1024
 """The characters of a warning that the status schema accepts."""
 _OF_MISSING_SERIES: Final = {str(Reason.WRONG_FRAMEWORK), str(Reason.NO_RUNS_YET), str(Reason.SIGNALS_EMPTY)}
 """The reasons for which an override that matches nothing is the likely cause."""
+_OF_OTHER_WORK: Final = {str(Reason.WRONG_FRAMEWORK), str(Reason.UNCOUNTED_REQUESTS)}
+"""The reasons that show work outside the mapped series."""
 
 Names = frozenset[str] | None
 
@@ -61,6 +67,10 @@ class _Search:
     """Whether something has happened that needs a look, even if the service is quiet."""
     have_overrides_matched: bool
     """Whether every override has selected series. New pods lack those until their first run, which is no mistake."""
+    trusted_gauge: str = ""
+    """The gauge that an earlier look has accepted. Under load, it may not be 0 again for a long time."""
+    is_provisional: bool = False
+    """Whether the pods have runs, but may later show a better mapping."""
     needs_pods: bool = False
     names: Names = None
     """The metric names that the pods had when the mapped series were last missing."""
@@ -140,7 +150,10 @@ class Discovery:
         names = self._names_of(tracked.record.uid)
         search.is_due |= names is not None and names != search.names
         search.names = names
-        search.is_due |= bool(_first_miss(tracked.found_metrics)) and now - search.looked_at >= QUIET_PAUSE_SECONDS
+        has_other_work = any(reason in _OF_OTHER_WORK for reason, _ in seen.problems)
+        is_doubtful = search.is_provisional or has_other_work or bool(_first_miss(tracked.found_metrics))
+        search.is_due |= is_doubtful and now - search.looked_at >= QUIET_PAUSE_SECONDS
+        search.is_due |= has_other_work and (search.is_provisional or not search.is_over)
         is_wanted = search.is_due or (not search.is_over and _may_learn_more(tracked, reading))
         search.needs_pods = is_wanted
         return is_wanted and live.pods_known and now - search.looked_at >= search.pause_seconds
@@ -155,6 +168,7 @@ class Discovery:
             is_over = found is not None and found.confirmed_for == fingerprint
             subject = (version, record.generation)
             search = _Search(subject, fingerprint, is_over=is_over, is_due=not is_over, have_overrides_matched=is_over)
+            search.trusted_gauge = _gauge_of(found.inputs) if found is not None and is_over else ""
             self._searches[record.uid] = search
         return search
 
@@ -177,21 +191,42 @@ class Discovery:
         if not has_series and not reading.observation.value(SignalName.TARGETS_UP):
             return  # Nothing is known about pods that are not scraped yet.
         search.is_due = False
-        if has_contract(inventory):
+        before = tracked.found_metrics
+        best = _best(inventory, tracked, search)
+        if has_contract(inventory) or (best is None and CONTRACT_COUNTER in inventory.series):
             tracked.found_metrics = None
-            search.is_over = True
+            search.is_over = has_contract(inventory)  # An exporter may create its series only with the first request.
+            search.is_provisional = False
             return
-        best = recognize(inventory, request.latency_target_seconds)
         misses = () if search.have_overrides_matched else _misses(check, selections)
         search.have_overrides_matched = not misses
         if best is not None:
-            is_certain = best.has_runs and (not best.exporter.is_sidecar or search.has_waited(now))
+            is_certain = best.has_runs and (not best.is_provisional or search.has_waited(now))
+            search.trusted_gauge = _gauge_of(best.inputs)
         else:
             shows_runs = bool(selections) and not misses and _has_runs(reading.observation)
             is_certain = shows_runs and (not check.recognizes or search.has_waited(now))
         search.is_over = is_certain and not misses
-        found = _found(tracked.found_metrics, check, best, misses, is_certain=is_certain)
-        tracked.found_metrics = found and replace(found, confirmed_for=search.fingerprint if search.is_over else "")
+        search.is_provisional = best is not None and best.has_runs and best.is_provisional
+        is_confirmed = search.is_over and not search.is_provisional
+        found = _found(before, check, best, misses, is_certain=is_certain)
+        tracked.found_metrics = found and replace(found, confirmed_for=search.fingerprint if is_confirmed else "")
+
+
+def _best(inventory: Inventory, tracked: TrackedObject, search: _Search) -> Recognition | None:
+    """Return the best exporter, unless it is only a guess and the user counts the runs in another metric."""
+    assert tracked.request is not None
+    own = _check(tracked).overrides
+    run_method = tracked.found_metrics.run_method if tracked.found_metrics is not None else None
+    known = Known(run_method, search.trusted_gauge, has_stated_runs=not own.keys().isdisjoint({"requests", "duration"}))
+    best = recognize(inventory, tracked.request.latency_target_seconds, known)
+    if best is None or not best.exporter.is_guess or "requests" not in own:
+        return best
+    return best if own["requests"].metric == best.inputs["requests"].metric else None
+
+
+def _gauge_of(inputs: Mapping[str, Override]) -> str:
+    return inputs["inFlight"].metric if "inFlight" in inputs else ""
 
 
 def _misses(check: MetricCheck, selections: Mapping[str, Selection]) -> tuple[str, ...]:
@@ -209,7 +244,7 @@ def _found(
     is_certain: bool,
 ) -> FoundMetrics | None:
     """Return the result of a look. New pods keep the exporter of their predecessors until they show a better answer."""
-    has_own_exporter = best is not None and not best.exporter.is_sidecar
+    has_own_exporter = best is not None and not best.is_fallback
     if before is not None and before.exporter and check.recognizes and not (has_own_exporter or is_certain):
         kept = tuple(each for each in before.warnings if not each.startswith(OVERRIDES_PATH))
         return replace(before, warnings=misses + kept)
@@ -218,7 +253,7 @@ def _found(
         return FoundMetrics(warnings=misses) if own else None
     replaced = {name for name in own if name not in best.inputs or own[name].metric != best.inputs[name].metric}
     warnings = tuple(text for name, text in best.warnings if name not in replaced)
-    return FoundMetrics(best.exporter.name, best.inputs, misses + warnings)
+    return FoundMetrics(best.exporter.name, best.inputs, misses + warnings, run_method=best.run_method)
 
 
 def _has_runs(seen: Observation) -> bool:
@@ -240,13 +275,9 @@ def _shows_contract(tracked: TrackedObject, seen: Observation) -> bool:
     check = _check(tracked)
     if not check.recognizes:
         return False
-    own = check.overrides
-    names = [SignalName.APPLIED_GENERATION]
-    if "requests" not in own:
-        names.append(SignalName.REQUEST_RATE_600)
-    if not own:
-        names.append(SignalName.IN_FLIGHT)
-    return any(seen.signal(name).value is not None for name in names)
+    in_flight = seen.signal(SignalName.IN_FLIGHT)
+    has_gauge = not check.overrides and in_flight.value is not None and not in_flight.derived
+    return has_gauge or seen.signal(SignalName.APPLIED_GENERATION).value is not None
 
 
 def _may_learn_more(tracked: TrackedObject, reading: Reading) -> bool:
@@ -255,7 +286,6 @@ def _may_learn_more(tracked: TrackedObject, reading: Reading) -> bool:
     return (
         tracked.found_metrics is None
         or _has_runs(seen)
-        or any(reason == Reason.WRONG_FRAMEWORK for reason, _ in seen.problems)
         # Without scrapes, as with pushed metrics, nothing else notices that the mapped series are missing.
         or (not seen.value(SignalName.TARGETS_UP) and seen.value(SignalName.REQUEST_RATE_60) is None)
         # The series of the old pods hide that the new ones have none.
@@ -288,5 +318,5 @@ def _fingerprint(tracked: TrackedObject, version: str) -> str:
     check = _check(tracked)
     target_seconds = tracked.request.latency_target_seconds if tracked.request is not None else None
     overrides = {name: each.model_dump(mode="json") for name, each in check.overrides.items()}
-    parts = [version, check.recognizes, target_seconds, overrides]
+    parts = [RULES_VERSION, version, check.recognizes, target_seconds, overrides]
     return hashlib.sha256(json.dumps(parts, sort_keys=True).encode()).hexdigest()[:16]

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Final
 
-from agentscaler.catalog.exporters import EXPORTERS
+from agentscaler.catalog.exporters import LABELS_OF_CALLS, PATH_LABELS, Exporter
 from agentscaler.catalog.metrics import Metric, MetricKind, counter, gauge, histogram
-from agentscaler.frameworks.recognition import CONTRACT_SERIES
+from agentscaler.frameworks.recognition import CONTRACT_COUNTER, CONTRACT_SERIES
 from agentscaler.signals.query.item import Item
 from agentscaler.signals.query.promql import Dialect, as_label, is_classic
 
@@ -21,6 +21,12 @@ BOUNDS: Final = "bounds"
 """Kind of row with one result for each bucket of a histogram, or one without `le` for a native histogram."""
 LOWEST: Final = "lowest"
 """Kind of row with the lowest recent value of a gauge."""
+COUNTS: Final = "counts"
+"""Kind of row with the requests of each method."""
+SUMS: Final = "sums"
+"""Kind of row with the sum of the durations of each method."""
+BUCKETS: Final = "buckets"
+"""Kind of row with the buckets of each method. A native histogram has one without `le`, for its quick requests."""
 SELECTED: Final = "selected"
 """Kind of row that exists if an override, or one matcher of it, selects a series."""
 VALUES: Final = "values"
@@ -40,11 +46,14 @@ def row(kind: str, *subject: str) -> str:
     return " ".join((kind, *subject))
 
 
-def of_exporters(d: Dialect) -> list[Item]:
-    """Build the rows for the metrics of all known exporters, and for those of the agent contract."""
-    labels: dict[Metric, set[str]] = {counter(name): set() for name in CONTRACT_SERIES}
-    for each in EXPORTERS:
-        of_interest = {*each.identified_by, each.status_label, each.method_label, each.path_label, *dict(each.matchers)}
+def of_exporters(d: Dialect, exporters: Iterable[Exporter]) -> list[Item]:
+    """Build the rows for the metrics of some exporters, and for those of the agent contract."""
+    labels: dict[Metric, set[str]] = {counter(name): set() for name in (*CONTRACT_SERIES, CONTRACT_COUNTER)}
+    for each in exporters:
+        of_interest = {each.status_label, each.method_label, *each.other_status_labels, *dict(each.matchers)}
+        of_interest.update(
+            each.identified_by or (), PATH_LABELS if each.method_label else (), LABELS_OF_CALLS if each.is_guess else ()
+        )
         metrics = (
             *map(histogram, (*each.histograms, each.plain_histogram)),
             *map(counter, (*each.counters, each.marker)),
@@ -54,6 +63,33 @@ def of_exporters(d: Dialect) -> list[Item]:
             if metric.name and _is_supported(d, metric.name):
                 labels.setdefault(metric, set()).update(name for name in of_interest if name and _is_supported(d, name))
     return [item for metric, its_labels in labels.items() for item in _of_metric(d, metric, its_labels)]
+
+
+def of_timings(d: Dialect, metric: Metric, method_label: str, quick_bound: float) -> list[Item]:
+    """Build the rows for the durations of each method in a histogram.
+
+    Args:
+        d: The dialect.
+        metric: The histogram.
+        method_label: Its label for the method.
+        quick_bound: The limit of quick requests, in the histogram's unit.
+    """
+    native = d.select(metric)
+    count = f"histogram_count({native})"
+    parts = {
+        COUNTS: ("_count", count),
+        SUMS: ("_sum", f"histogram_sum({native})"),
+        BUCKETS: ("_bucket", f"({count} * histogram_fraction(0, {quick_bound!r}, {native}) >= 0)"),
+    }
+    labels = f"{as_label(method_label)},le"
+    return [
+        Item(
+            row(kind, metric.name),
+            _NOTHING,
+            f"topk({MAX_LABEL_SETS}, sum by ({labels})({d.either(d.select(metric, suffix), of_native)}))",
+        )
+        for kind, (suffix, of_native) in parts.items()
+    ]
 
 
 def of_overrides(d: Dialect, overrides: Mapping[str, Metric]) -> list[Item]:

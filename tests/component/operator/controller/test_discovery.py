@@ -9,6 +9,7 @@ import pytest
 import yaml
 from typer.testing import CliRunner
 
+from agentscaler.catalog.exporters import SHAPE
 from agentscaler.controller.observe import discovery, wrong_framework
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
 from agentscaler_cli.commands import app
@@ -18,7 +19,7 @@ from harness.prometheus import Prometheus
 from tests.support.controller.scraped import ScrapedStage
 from tests.support.signals import exporters
 
-FLASK, EXPRESS = "prometheus-flask-exporter", "express-prom-bundle"
+FLASK, EXPRESS = "prometheus-flask-exporter", SHAPE
 NIGHT_SECONDS = 8 * 3600
 IMAGES: dict[str, exporters.Model] = {
     "flask": exporters.flask,
@@ -27,6 +28,10 @@ IMAGES: dict[str, exporters.Model] = {
     "istio": exporters.istio,
     "linkerd": exporters.linkerd,
     "express-with-linkerd": exporters.together(exporters.express("method"), exporters.linkerd),
+    "express-over-get": exporters.over_get(exporters.express("method", "path")),
+    "flask-with-counter": exporters.together(
+        exporters.flask, lambda requests, _: [("agent_requests_total", {}, each.count) for each in requests]
+    ),
     "own": lambda requests, _: [x for each in requests for x in exporters.timed("chat_seconds", {}, each, (5, 30))],
     "flask-with-contract": exporters.together(
         exporters.flask, lambda _, in_flight: [("agent_inflight_requests", {}, in_flight)]
@@ -152,8 +157,15 @@ async def test_the_services_own_exporter_goes_before_a_sidecar_that_had_series_f
     stage.adopt("one")
     await stage.until(lambda: stage.metrics().get("exporter") == "linkerd", "the sidecar")
     stage.services["one"].rate = 1
-    await stage.tick(8)
+    for _ in range(4):
+        stage.scrape(12)
+        await stage.tick()
+    looks = stage.looks
+    stage.scrape(24)
+    await stage.tick()
+    assert stage.looks == looks, "a busy sidecar is not checked every minute"
     stage.images["late"] = stage.images["express-with-linkerd"]
+    stage.scrape(120)
     await until_confirmed(stage, EXPRESS)
 
 
@@ -163,7 +175,48 @@ async def test_a_sidecar_takes_over_after_a_release_without_the_own_exporter(sta
     stage.adopt("one")
     await until_confirmed(stage, EXPRESS)
     stage.release("one", "istio")
-    await until_confirmed(stage, "istio")
+    await stage.until(lambda: stage.metrics()["exporter"] == "istio" and is_fresh(stage), "the sidecar")
+
+
+async def test_a_services_own_counter_does_not_pass_for_the_agent_contract(stage: ScrapedStage) -> None:
+    await serve(stage, "flask-with-counter", rate=1)
+    stage.adopt("one")
+    await until_confirmed(stage, FLASK)
+
+
+async def test_a_gauge_that_was_never_0_is_used_after_a_pause_and_stays_under_load(stage: ScrapedStage) -> None:
+    await serve(stage, "go", rate=1)
+    stage.adopt("one")
+    await stage.until(lambda: is_fresh(stage), "the derived load")
+    assert "inFlight" not in stage.metrics()["inputs"]
+    stage.services["one"].rate = 0
+    stage.scrape(130)
+    await stage.until(lambda: "confirmedFor" in stage.metrics(), "a look at the idle pod")
+    stage.services["one"].rate = 1
+    stage.scrape(130)
+    stage.start()
+    await stage.tick(2)
+    assert stage.metrics()["inputs"]["inFlight"]["metric"] == "in_flight_requests"
+
+
+@pytest.mark.full
+async def test_the_runs_are_get_streams_until_post_has_runs_and_then_never_again(stage: ScrapedStage) -> None:
+    await serve(stage, "express-over-get", rate=6)
+    stage.adopt("one")
+    await stage.until(lambda: replicas(stage) >= 3, "a scale-out")
+    assert (stage.metrics()["runMethod"], stage.metrics().get("confirmedFor")) == ("Any", None)
+
+    stage.release("one", "express")
+    await until_confirmed(stage, EXPRESS)
+    assert stage.metrics()["runMethod"] == "POST"
+
+    confirmed = stage.metrics()["confirmedFor"]
+    stage.release("one", "express-over-get")
+    await stage.until_rolled_out()
+    stage.scrape(24)
+    stage.start()
+    await stage.until(lambda: stage.metrics().get("confirmedFor", confirmed) != confirmed, "a look at the release")
+    assert stage.metrics()["inputs"]["duration"]["matchers"] == {"method": "~post|POST"}
 
 
 async def test_printed_overrides_can_be_applied_and_one_override_replaces_one_input(stage: ScrapedStage) -> None:
@@ -171,6 +224,7 @@ async def test_printed_overrides_can_be_applied_and_one_override_replaces_one_in
     stage.adopt("one")
     await until_confirmed(stage, FLASK)
     recognized = stage.metrics()["inputs"]
+    warnings = stage.metrics()["warnings"]
     for command in ("status", "explain"):
         shown = run(stage, command, "one")
         assert f"Exporter: {FLASK}" in shown
@@ -183,7 +237,7 @@ async def test_printed_overrides_can_be_applied_and_one_override_replaces_one_in
     stage.adopt("one", signals={"overrides": {"latency": latency}})
     await stage.until(lambda: stage.metrics()["inputs"] == recognized | {"latency": latency}, "the override")
     await until_confirmed(stage, FLASK)
-    assert "warnings" not in stage.metrics()
+    assert stage.metrics()["warnings"] == warnings
 
     stage.adopt("one")
     stage.start()
@@ -219,8 +273,11 @@ async def test_an_override_that_matches_nothing_names_the_values_that_exist(stag
     requests = {"metric": "api_requests_total", "kind": "Counter", "matchers": {"method": "POST"}}
     latency = {"metric": "request_duration_seconds_count", "kind": "Histogram"}
     stage.adopt("one", signals={"overrides": {"requests": requests, "latency": latency}}, **more)
-    await stage.until(lambda: stage.metrics().get("warnings"), "the warnings")
-    wrong_value, wrong_name = stage.metrics()["warnings"]
+
+    def misses() -> list[str]:
+        return [each for each in stage.metrics().get("warnings", ()) if each.startswith("spec.signals.overrides")]
+
+    wrong_value, wrong_name = await stage.until(misses, "the warnings")
     assert 'it selects method: "POST", but the values of method in api_requests_total are "get", "post"' in wrong_value
     assert "Write metric: request_duration_seconds." in wrong_name
     await stage.until(lambda: wrong_value in stage.condition("MetricsAvailable")["message"], "the condition")
@@ -228,7 +285,7 @@ async def test_an_override_that_matches_nothing_names_the_values_that_exist(stag
     requests["matchers"] = {"method": "post"}
     latency["metric"] = "request_duration_seconds"
     stage.adopt("one", signals={"overrides": {"requests": requests, "latency": latency}}, **more)
-    await stage.until(lambda: "warnings" not in stage.metrics() and is_fresh(stage), "the corrected override")
+    await stage.until(lambda: not misses() and is_fresh(stage), "the corrected override")
 
 
 async def test_overrides_that_have_matched_get_no_warning_from_a_new_pod_without_runs(stage: ScrapedStage) -> None:

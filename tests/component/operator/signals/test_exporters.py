@@ -8,14 +8,17 @@ from dataclasses import dataclass, replace
 import pytest
 
 from agentscaler.api.signals import Override, Signals
+from agentscaler.api.spec import parse_spec
+from agentscaler.catalog.exporters import SHAPE
 from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.frameworks.recognition import Recognition, recognize
 from agentscaler.frameworks.unmatched import unmatched
-from agentscaler.policy.mapping import METRICS_ONLY
+from agentscaler.policy.mapping import METRICS_ONLY, FoundMetrics, with_metrics
 from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import SignalRequest, metric_of, overrides_of
 from harness.prometheus import Prometheus
+from tests.support.api.corpus import owned
 from tests.support.signals import exporters
 from tests.support.signals.exporters import Requests
 from tests.support.signals.stage import NOW, collector, pod_name, request
@@ -48,6 +51,7 @@ class Case:
     in_flight: float = 9.6
 
 
+UNKNOWN_LIBRARY, STOPS_EARLY = "which library records them", "when the view returns"
 CASES = {
     "otel": Case(exporters.opentelemetry, "opentelemetry", in_flight=GAUGE),
     "old-otel": Case(exporters.old_opentelemetry, "opentelemetry", ("end at 10 s, below the latency target of 30 s",)),
@@ -55,25 +59,31 @@ CASES = {
     "fastapi": Case(
         exporters.fastapi,
         "prometheus-fastapi-instrumentator",
-        ("excluded_handlers", "should_group_status_codes=False", "inprogress_labels=True"),
+        ("should_group_status_codes=False", "inprogress_labels=True"),
         errors=0.1,
         latency=7.5,
     ),
-    "flask": Case(exporters.flask, "prometheus-flask-exporter"),
-    "django": Case(exporters.django, "django-prometheus", latency=OF_ALL_RUNS),
-    "express": Case(exporters.express(), "express-prom-bundle", ("includeMethod",), 4.0, 0.1, latency=4.71875),
-    "express-path": Case(exporters.express("path"), "express-prom-bundle"),
-    "express-method": Case(exporters.express("method", "path"), "express-prom-bundle"),
+    "flask": Case(exporters.flask, "prometheus-flask-exporter", (STOPS_EARLY,)),
+    "django": Case(exporters.django, "django-prometheus", (STOPS_EARLY,), latency=OF_ALL_RUNS),
+    "express": Case(exporters.express(), SHAPE, (UNKNOWN_LIBRARY,), 4.0, 0.1, latency=4.71875),
+    "express-path": Case(exporters.express("path"), SHAPE, (UNKNOWN_LIBRARY,)),
+    "express-method": Case(exporters.express("method", "path"), SHAPE, (UNKNOWN_LIBRARY,)),
     "spring": Case(exporters.micrometer, "micrometer", ("has no buckets",), latency=None, in_flight=GAUGE),
     "aspnet": Case(
         exporters.prometheus_net, "prometheus-net", ("exception as status 200",), latency=3.9936, in_flight=GAUGE
     ),
-    "go": Case(exporters.promhttp, "promhttp", latency=OF_ALL_RUNS, in_flight=GAUGE),
-    "go-middleware": Case(exporters.go_middleware, "promhttp", ("seems to count scrapes",), latency=OF_ALL_RUNS),
+    "go": Case(exporters.promhttp, SHAPE, ("until it has been 0", UNKNOWN_LIBRARY), latency=OF_ALL_RUNS),
+    "go-middleware": Case(
+        exporters.go_middleware, SHAPE, ("until it has been 0", UNKNOWN_LIBRARY), latency=OF_ALL_RUNS
+    ),
+    "starlette": Case(exporters.starlette, SHAPE, (UNKNOWN_LIBRARY,)),
     "istio": Case(exporters.istio, "istio"),
     "linkerd": Case(exporters.linkerd, "linkerd", ("only until its headers",)),
-    "flask-in-istio": Case(exporters.together(exporters.istio, exporters.flask), "prometheus-flask-exporter"),
+    "flask-in-istio": Case(
+        exporters.together(exporters.istio, exporters.flask), "prometheus-flask-exporter", (STOPS_EARLY,)
+    ),
 }
+OVER_GET = {f"{name}-over-get": exporters.over_get(CASES[name].model) for name in ("otel", "flask", "spring")}
 
 
 @pytest.fixture(scope="module")
@@ -81,9 +91,9 @@ def url() -> Iterator[str]:
     text: list[str] = []
     for seconds in range(0, 601, SCRAPE_SECONDS):
         completed = [replace(each, count=each.count * (seconds + 100)) for each in TRAFFIC]
-        for name, case in CASES.items():
+        for name, model in ({name: case.model for name, case in CASES.items()} | OVER_GET).items():
             target = {"namespace": "agents", "pod": pod_name(name), "job": "agents", "instance": name}
-            text += exporters.lines(case.model(completed, GAUGE), target, NOW - 600 + seconds)
+            text += exporters.lines(model(completed, GAUGE), target, NOW - 600 + seconds)
     prometheus = Prometheus()
     prometheus.backfill("\n".join([*text, "# EOF", ""]))
     with prometheus:
@@ -93,7 +103,8 @@ def url() -> Iterator[str]:
 async def recognized(url: str, *names: str) -> list[Recognition]:
     signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
     await signals.collect([request()], NOW)  # detects the server's capabilities
-    inventories = [await signals.inventory(request(name, pods=pod_name(name)), NOW) for name in names]
+    requests = [request(name, pods=pod_name(name), latency_target_seconds=TARGET_SECONDS) for name in names]
+    inventories = [await signals.inventory(each, NOW) for each in requests]
     await signals.close()
     return [recognize(each, TARGET_SECONDS) for each in inventories]
 
@@ -116,6 +127,21 @@ async def test_an_exporter_yields_the_right_signals_or_a_warning(url: str, name:
     await signals.close()
     measured = [seen.value(each) for each in (S.REQUEST_RATE_60, S.ERROR_RATIO, S.LATENCY, S.IN_FLIGHT)]
     assert measured == pytest.approx([case.rate, case.errors, case.latency, case.in_flight], rel=0.01)
+    assert seen.problems == ()
+
+
+@pytest.mark.parametrize("name", OVER_GET)
+async def test_streams_over_get_are_the_runs_if_post_has_none(url: str, name: str) -> None:
+    (found,) = await recognized(url, name)
+    assert (found.run_method, found.has_runs) == ("Any", True)
+
+    written = with_metrics(parse_spec(owned()), FoundMetrics(found.exporter.name, found.inputs, run_method="Any"))
+    signals = collector(url, scrape_interval_seconds=SCRAPE_SECONDS)
+    asked = replace(mapped(name, found), overrides=overrides_of(written.signals))
+    (seen,) = (await signals.collect([asked], NOW)).values()
+    await signals.close()
+    # The quick requests that start the streams count, and the probes do not.
+    assert [seen.value(S.REQUEST_RATE_60), seen.value(S.IN_FLIGHT)] == pytest.approx([4.0, 9.7], rel=0.01)
     assert seen.problems == ()
 
 

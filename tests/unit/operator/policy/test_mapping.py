@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -22,7 +23,7 @@ COUNTER = "flask_http_request_total"
 REQUESTS = {"metric": COUNTER, "kind": "Counter", "matchers": {"method": "GET"}}
 GAUGE = {"metric": "open_runs", "kind": "Gauge"}
 FLASK = recognize(Inventory({"flask_exporter_info": ({},)}), 30.0)
-FOUND = FoundMetrics(FLASK.exporter.name, FLASK.inputs, ("A warning.",), "abc")
+FOUND = FoundMetrics(FLASK.exporter.name, FLASK.inputs, ("A warning.",), "abc", "POST")
 
 
 def spec(overrides: dict[str, Any] | None = None, **fields: Any) -> AgentDeploymentSpec:
@@ -85,18 +86,32 @@ def test_an_unreadable_status_restores_nothing(stored: object) -> None:
 
 @pytest.mark.parametrize("row", EXPORTERS, ids=lambda row: f"{row.name}:{row.histograms[0]}")
 def test_every_row_is_reachable_and_yields_valid_overrides(row: Exporter) -> None:
-    labels = dict.fromkeys((*row.identified_by, row.status_label), "200")
+    labels = dict.fromkeys((*(row.identified_by or ()), row.status_label), "200")
     timed = {} if row.counters else labels
     series = {row.histograms[0]: (timed,), **dict.fromkeys(row.counters[:1], (labels,))}
+    if row.marker:
+        series[row.marker] = ({},)
     found = recognize(Inventory(series), 30.0)
-    assert found.exporter is row
+    assert (found.exporter.name, found.exporter.histograms) == (row.name, row.histograms)
     assert "15" in found.warnings[0][1] or "fixed" in found.warnings[0][1]
     status = mapping.to_status(spec(), FoundMetrics(row.name, found.inputs))
     assert spec(status["inputs"]).signals.overrides == MetricsStatus.model_validate(status).inputs == found.inputs
 
 
-@pytest.mark.parametrize(("lowest", "is_used"), [(0.0, True), (1.0, False), (5.0, True)])
-def test_a_gauge_without_labels_is_left_out_if_it_never_falls_below_the_scrape(lowest: float, is_used: bool) -> None:
-    series = {"http_request_duration_seconds": ({"code": "200", "method": "post"},), "in_flight_requests": ({},)}
-    found = recognize(Inventory(series, lowest_values={"in_flight_requests": lowest}), None)
-    assert ("inFlight" in found.inputs, bool(found.warnings)) == (is_used, not is_used)
+def test_the_choice_of_a_library_that_is_no_longer_named_still_applies() -> None:
+    requests = {"metric": "api_requests_total", "kind": "Counter", "matchers": {"method": "~post|POST"}}
+    stored = {"exporter": "promhttp", "inputs": {"requests": requests, "failedRequests": requests}, "confirmedFor": "a"}
+    resolved = resolve(spec(), mapping.from_status({"metrics": stored}))
+    assert resolved.metrics_status.items() >= stored.items()
+    assert resolved.spec.signals.overrides["requests"].metric == "api_requests_total"
+
+
+def test_runs_of_any_method_are_not_read_from_the_presets_gauge_of_post_requests() -> None:
+    assert "inFlight" not in mapping.with_metrics(spec(), FOUND).signals.overrides
+    of_any_method = replace(FOUND, run_method="Any")
+    assert "inFlight" in mapping.with_metrics(spec(), of_any_method).signals.overrides
+    assert "inFlight" not in mapping.to_status(spec(), of_any_method)["inputs"]
+    assert (
+        mapping.with_metrics(spec({"inFlight": GAUGE}), of_any_method).signals.overrides["inFlight"].metric
+        == "open_runs"
+    )
