@@ -78,9 +78,9 @@ def urls() -> Iterator[dict[str, str]]:
         yield {name: each.url for name, each in servers.items()}
 
 
-async def readings(url: str, preset: str) -> dict[str, object]:
+async def readings(url: str, preset: str, *, gated: bool = True) -> dict[str, object]:
     """Send every kind of query for one preset, and return all results."""
-    named = request(preset, "fleet", preset=preset, gated=True, latency_target_seconds=30.0)
+    named = request(preset, "fleet", preset=preset, gated=gated, latency_target_seconds=30.0)
     listed = replace(named, uid="listed", workload="listed", pods=pod_name(preset))
     overridden = replace(named, uid="overridden", overrides=(Override("queue_depth", gauge("up", ("job", "~a.*"))),))
     signals, found = collector(url, scrape_interval_seconds=None), {}
@@ -101,7 +101,9 @@ async def readings(url: str, preset: str) -> dict[str, object]:
     found["names"] = repr(sorted(await signals.agent_names(named, NOW)))
     inventory = await signals.inventory(listed, NOW)
     label_sets = {name: sorted(sorted(each.items()) for each in sets) for name, sets in inventory.series.items()}
-    found["inventory"] = repr([sorted(each.items()) for each in (label_sets, inventory.highest_bounds)])
+    found["inventory"] = repr(
+        [sorted(each.items()) for each in (label_sets, inventory.highest_bounds, inventory.timings)]
+    )
     found["selections"] = repr(await signals.selections(listed, {"inFlight": gauge("up", ("job", "other"))}, NOW))
     await signals.close()
     scraped = server(url, scrape_interval_seconds=15)
@@ -110,12 +112,12 @@ async def readings(url: str, preset: str) -> dict[str, object]:
     return found
 
 
-@pytest.mark.parametrize("preset", PRESETS)
-async def test_signals_are_the_same_on_every_server(urls: dict[str, str], preset: str) -> None:
-    expected = await readings(urls[NEWEST], preset)
+@pytest.mark.parametrize(("preset", "gated"), [*((name, True) for name in PRESETS), ("opentelemetry", False)])
+async def test_signals_are_the_same_on_every_server(urls: dict[str, str], preset: str, gated: bool) -> None:
+    expected = await readings(urls[NEWEST], preset, gated=gated)
     assert sum(value is Health.FRESH for value in expected.values()) >= 15
     for name in (OLDEST, VICTORIA):
-        assert await readings(urls[name], preset) == pytest.approx(expected, rel=1e-6), name
+        assert await readings(urls[name], preset, gated=gated) == pytest.approx(expected, rel=1e-6), name
 
 
 @pytest.mark.parametrize("name", [OLDEST, NEWEST, VICTORIA])
