@@ -57,7 +57,7 @@ def without_autoscaler(workload: Body) -> Draft:
     """Return an AgentDeployment for a workload that nothing scales yet."""
     reference = {"apiVersion": workload["apiVersion"], "kind": workload["kind"], "name": name_of(workload)}
     draft = Draft(f"{title(workload)}, which has no autoscaler", _metadata(workload, reference), reference)
-    draft.carry_bound("spec.replicas", "min", at(workload, "spec", "replicas") or None)
+    draft.carry_bound("spec.replicas", "min", at(workload, "spec", "replicas") or 1)
     draft.next_steps += [_INTEGRATION, "Set min and max, check `agentscaler explain`, and set the modes to Auto."]
     return draft
 

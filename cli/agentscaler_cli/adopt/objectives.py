@@ -20,9 +20,12 @@ _MILLISECONDS_PER_UNIT: Final = {
     "ms": Decimal(1),
     "microseconds": Decimal("0.001"),
 }
-"""By the unit with which the name of a histogram ends."""
-_PART_OF_A_RUN: Final = re.compile("queue|wait|token|ttft", re.IGNORECASE)
-"""In the name of a histogram that times only a part of a run. Its threshold would be too strict for the whole run."""
+"""By the unit in the name of a histogram."""
+_PART_OF_A_RUN: Final = re.compile("queue|wait|token|ttft|client", re.IGNORECASE)
+"""In the name of a histogram that times only a part of a run, such as one call of a model's client.
+
+Its threshold would be too strict for the whole run.
+"""
 _FAILURE: Final = re.compile("error|fail|exception|5xx", re.IGNORECASE)
 """In the name of a counter of failures."""
 _FAILED_VALUES: Final = ("500", "502", "503", "504", "5xx", "error", "failed", "failure", "SERVER_ERROR")
@@ -77,9 +80,11 @@ def _latency(found: Quantile, metric: str, threshold: Decimal) -> Body:
             f"{metric} seems to time only a part of a request. Set objectives.latency for whole requests, or "
             "objectives.queueWait."
         )
-    milliseconds = _MILLISECONDS_PER_UNIT.get(metric.rpartition("_")[2])
-    if milliseconds is None:
-        raise UnsupportedError(f"The name {metric} does not end in a unit of time. Set objectives.latency yourself.")
+    # The unit need not be the last word, as in django_http_requests_latency_seconds_by_view_method.
+    units = [word for word in metric.split("_") if word in _MILLISECONDS_PER_UNIT]
+    if not units:
+        raise UnsupportedError(f"The name {metric} contains no unit of time. Set objectives.latency yourself.")
+    milliseconds = _MILLISECONDS_PER_UNIT[units[-1]]
     return {"quantile": _text(found.quantile), "targetMilliseconds": round(threshold / found.factor * milliseconds)}
 
 

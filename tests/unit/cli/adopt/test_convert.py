@@ -8,6 +8,7 @@ from typer.testing import CliRunner, Result
 
 from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.files.yaml_files import documents, dumped
+from agentscaler_cli.adopt.convert import without_autoscaler
 from agentscaler_cli.commands import app
 from tests.support.adopt.manifests import BEHAVIOR, CPU, QUEUES, REDIS, TARGET, Body, cron, hpa, scaled_object, trigger
 
@@ -37,6 +38,14 @@ def test_hpa_becomes_a_dry_run_with_its_bounds_and_behavior() -> None:
     assert body["spec"] == {"scaleTargetRef": TARGET, "tuning": tuning}
     assert "# - spec.metrics[0] (Resource cpu): " in result.stdout
     assert "spec.metrics[0] (Resource cpu)" in result.stderr
+
+
+def test_the_minimum_is_stated_even_if_the_source_has_none() -> None:
+    """Without a stated minimum, the operator would never go below the pods that it finds."""
+    for source in (hpa(minReplicas=None), scaled_object(trigger("cpu", value="50"))):
+        assert adopted(source)[0]["min"] == 1
+    stopped = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": {"replicas": 0}}
+    assert without_autoscaler(stopped).replicas["min"] == 1
 
 
 def test_v1_hpa_has_its_behavior_and_metrics_in_annotations() -> None:

@@ -49,6 +49,7 @@ def adopted(*triggers: Body, minimum: int = 1) -> tuple[Body, str, str]:
         ("histogram_quantile(0.9, sum(rate(native_duration_seconds[1m])))", "4", "0.9", 4000),
         ("histogram_quantile(0.9, sum(irate(istio_request_duration_milliseconds_bucket[1m])))", "800", "0.9", 800),
         ("histogram_quantile(0.9, sum(rate(response_latency_ms_bucket[1m])) by (le)) / 1000", "2", "0.9", 2000),
+        ("histogram_quantile(0.9, rate(django_http_requests_latency_seconds_by_view_method[1m]))", "4", "0.9", 4000),
     ],
 )
 def test_quantile_becomes_the_latency_objective(query: str, threshold: Any, quantile: str, milliseconds: int) -> None:
@@ -91,7 +92,9 @@ def test_error_ratio_becomes_the_error_objective(query: str, threshold: str, per
         (share('status!~"5.."') + f" / {ALL}", "0.9", "does not seem to divide failed requests"),
         (share('status=~"("') + f" / {ALL}", "0.9", "does not seem to divide failed requests"),
         (f"sum(rate(duration_seconds_sum[5m])) / {ALL}", "0.5", "does not seem to divide failed requests"),
-        ("histogram_quantile(0.9, rate(request_size_bytes_bucket[1m]))", "10", "does not end in a unit of time"),
+        ("histogram_quantile(0.9, rate(request_size_bytes_bucket[1m]))", "10", "contains no unit of time"),
+        ("histogram_quantile(0.9, rate(gen_ai_client_operation_duration_seconds[1m]))", "4", "only a part of a"),
+        ("histogram_quantile(0.9, rate(http_client_requests_seconds_bucket[1m]))", "4", "only a part of a request"),
         ("histogram_quantile(0.9, rate(vllm:time_to_first_token_seconds_bucket[1m]))", "1", "only a part of a request"),
         (P95, "{{ .Values.target }}", "threshold is not a positive number"),
         (P95.replace("0.95", "95"), "10", "quantile must be between 0 and 1"),
