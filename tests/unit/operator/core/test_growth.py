@@ -204,12 +204,14 @@ def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None
     assert decision.settings.replicas <= 10
 
 
-@pytest.mark.parametrize(("own", "left"), [(32, 12), (10, 10), (2, 2)])
-def test_workers_without_initial_stay_as_far_as_they_fit_the_limit(own: int, left: int) -> None:
+@pytest.mark.parametrize(
+    ("initial", "own", "left"), [(None, 32, 12), (None, 10, 10), (None, 2, 2), (32, 32, 12), (20, 20, 10)]
+)
+def test_workers_stay_as_far_as_they_fit_the_limit(initial: int | None, own: int, left: int) -> None:
     line_moments = FOOTPRINT.moments
     more = 620.0 * MEBIBYTE  # with the minimum cache, no run fits; 770 + 12 * 20 of 1024 MiB
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
-    policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32))
+    policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=initial))
     loop, held = Loop(policy, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 790.0 * MEBIBYTE
     loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
     assert {workers(decision) for decision in loop.decisions} == {left}

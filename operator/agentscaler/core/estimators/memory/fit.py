@@ -85,19 +85,15 @@ def _estimated_fit(ctx: DecisionContext, *, conservative: bool) -> int | None:
 def _runs_if_objective_is_unreachable(ctx: DecisionContext, line: Line) -> float:
     """Return the runs that a pod keeps if not even one run meets the objective.
 
-    Fewer workers would need more pods, and would still miss the objective. The pod therefore keeps some:
-
-    - With `workers.initial`, it keeps half of that number. This is a fixed floor, and is not checked against the memory
-      limit. If those runs do not fit, the worker cap lowers the workers only after OOM kills.
-    - Without that setting, it keeps as many of its current workers as fit below the limit.
+    Fewer workers would need more pods, and would still miss the objective. The pod therefore keeps half of
+    `workers.initial`, or its current workers without that setting, as far as they fit below the limit.
     """
     initial_workers = ctx.policy.workers.initial
-    if initial_workers:
-        return initial_workers / 2
+    kept_workers = initial_workers / 2 if initial_workers else ctx.applied_workers
     # A cache that is not full may use less than its smallest allowed size. Only the memory in use counts here.
     cache = min(min_cache_bytes(ctx), ctx.amount(SignalName.CACHE_BYTES))
     bytes_below_limit = (ctx.target.memory_limit_bytes or 0) - line.base - cache
-    return min(ctx.applied_workers, bytes_below_limit / line.run)
+    return min(kept_workers, bytes_below_limit / line.run)
 
 
 def _seen_to_fit(ctx: DecisionContext) -> int:
