@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from math import inf, log
+from statistics import NormalDist
 from typing import Any
 
 import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.removal.drain import CUT_SHARE, cut_runs
+from agentscaler.core.estimators.removal.outlasting import outlasting_share
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.policy import ReplicaPolicy
 from agentscaler.core.model.settings import SettingName
@@ -114,6 +117,19 @@ def test_duration_histogram_determines_interrupted_runs() -> None:
         return cut_runs(build_context(WIDE, loop.target, seen, loop.state, loop.now + 5))
 
     assert cut(alike) < 0.05 < cut(()) < cut(tail)
+
+
+@pytest.mark.parametrize(
+    "bounds", [(1, 2.5, 5, 10), (1, 2.5, 5, 10, inf), (1, 2.5, 5, 10, 15, 30, 60, 120, 300)], ids=str
+)
+def test_runs_above_the_last_bucket_are_protected(bounds: tuple[float, ...]) -> None:
+    """Lognormal runs of 24 s spend 16 % of their time more than 30 s before their end."""
+    logarithm = NormalDist(log(24) - 0.18, 0.6)
+    buckets = tuple((bound, logarithm.cdf(log(bound))) for bound in bounds)
+    loop = settled(replace(EIGHT, grace_seconds=30.0))
+    seen = replace(observe(loop.now + 5, **work(36.0, 24.0)), service_buckets=buckets)
+    share = outlasting_share(build_context(WIDE, loop.target, seen, loop.state, loop.now + 5))
+    assert share == pytest.approx(0.16, abs=0.03)
 
 
 def test_negligible_load_keeps_no_pod() -> None:

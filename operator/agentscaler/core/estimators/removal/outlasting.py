@@ -17,7 +17,7 @@ the outlasting share is 25 %.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from math import exp
+from math import exp, inf
 
 from agentscaler.core.estimators.demand import queue
 from agentscaler.core.model.context import DecisionContext
@@ -88,6 +88,8 @@ def _mean_seconds_within_grace(ctx: DecisionContext, mean_seconds: float) -> flo
     For example, half of the runs end within 10 s, all end within 50 s, and the grace period is 30 s. From 0 to 10 s,
     the curve falls from 1 to 0.5, which is an area of 7.5 s. From 10 to 30 s, it falls to 0.25, which adds another
     7.5 s. The result is 15 s.
+
+    The default buckets of most exporters end at 10 s, so the curve often has to be continued (see `_area_of_tail`).
     """
     buckets = ctx.observation.service_buckets
     grace_seconds = ctx.target.grace_seconds
@@ -99,9 +101,10 @@ def _mean_seconds_within_grace(ctx: DecisionContext, mean_seconds: float) -> flo
     lower_bound = 0.0
     ended_at_lower = 0.0
     for upper_bound, ended_at_upper in buckets:
+        if upper_bound == inf:
+            break
         if upper_bound > grace_seconds:
-            # The grace period ends within this bucket, so only the first part of the bucket counts. If the upper bound
-            # is infinite, `ending_within_width` is 0, and the curve stays flat.
+            # The grace period ends within this bucket, so only the first part of the bucket counts.
             width = grace_seconds - lower_bound
             ending_within_width = (ended_at_upper - ended_at_lower) * width / (upper_bound - lower_bound)
             return area + width * (1.0 - ended_at_lower - ending_within_width / 2)
@@ -109,8 +112,20 @@ def _mean_seconds_within_grace(ctx: DecisionContext, mean_seconds: float) -> flo
         area += (upper_bound - lower_bound) * (1.0 - (ended_at_lower + ended_at_upper) / 2)
         lower_bound = upper_bound
         ended_at_lower = ended_at_upper
-    # All buckets end within the grace period. Any runs beyond the last bucket count as lasting until its end.
-    return area + (grace_seconds - lower_bound) * (1.0 - ended_at_lower)
+    # The whole area under the curve is the mean, so the runs beyond the last bucket account for the rest of it.
+    return area + _area_of_tail(1.0 - ended_at_lower, mean_seconds - area, grace_seconds - lower_bound)
+
+
+def _area_of_tail(running_share: float, whole_area: float, seconds: float) -> float:
+    """Return the area under the first `seconds` of an exponential curve that starts at `running_share`.
+
+    For example, the buckets end at 10 s, and 90 % of the runs take longer. The mean is 24 s, of which the buckets cover
+    9.6 s. The longer runs therefore go on for another 14.4 / 0.9 = 16 s on average. The 20 s up to a grace period of
+    30 s add an area of 14.4 * (1 - exp(-20 / 16)) = 10.3 s.
+    """
+    if whole_area <= 0:  # The straight lines within wide buckets can overestimate their area.
+        return 0.0
+    return whole_area * (1.0 - exp(-seconds * running_share / whole_area))
 
 
 def _share_by_throughput(ctx: DecisionContext, running: float) -> float:
