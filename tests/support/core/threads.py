@@ -56,6 +56,9 @@ class Threaded:
     seconds: float = 10.0
     latency_target: float = 30.0
     has_gauge: bool = True
+    gauge_counts_scrapes: bool = False
+    counts_probes: bool = False
+    """Whether a probe of 2 ms every 10 s counts as a completed run."""
     scrapes_queue: bool = False
     error_ratio: float = 0.0
     lost_scrapes: float = 0.0
@@ -123,6 +126,8 @@ class Threaded:
             pod.running.remove(run)
             pod.ended.append(run._replace(ends=self.now))
             self.clients.append((run.arrived, self.now - run.arrived))
+        if self.counts_probes and not pod.is_leaving and self.now % 10 == 0:
+            pod.ended.append(Run(self.now - 0.002, self.now - 0.002, self.now, has_error=False))
         while pod.waiting and self.now - pod.waiting[0] > CLIENT_TIMEOUT_SECONDS:
             self.clients.append((pod.waiting.popleft(), inf))
         while pod.waiting and len(pod.running) < self.threads:
@@ -178,7 +183,7 @@ class Threaded:
             S.BUSIEST_POD_LOAD_300: max(sum(durations(285, [pod])) / 285 for pod in answering),
         }
         if self.has_gauge:
-            runs = [len(pod.running) for pod in answering]
+            runs = [len(pod.running) + self.gauge_counts_scrapes for pod in answering]
             values |= {S.IN_FLIGHT: sum(runs), S.IN_FLIGHT_MAX: max(runs), S.PODS_REPORTING: len(runs)}
         return values
 
