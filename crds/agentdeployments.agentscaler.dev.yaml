@@ -59,7 +59,7 @@ spec:
     - name: Reason
       type: string
       jsonPath: .status.lastDecision.reason
-      description: Reason for the last change.
+      description: Reason for the last change, or for a lasting hold.
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -67,7 +67,7 @@ spec:
     - name: Summary
       type: string
       jsonPath: .status.lastDecision.summary
-      description: The last change and its cause.
+      description: The last decision and its cause.
       priority: 1
     subresources:
       status: {}
@@ -1731,7 +1731,9 @@ spec:
                 type: string
                 description: The missed objectives, separated by commas. The ObjectivesMet condition has the details.
               lastDecision:
-                description: The most recent decision that changed a setting or a recommendation.
+                description: The most recent decision that changed a setting or a recommendation. After 2 minutes, a lasting
+                  hold such as Paused or NoRunsYet takes its place with the summary "no change". That is replaced when the
+                  hold has ended.
                 required:
                 - at
                 - reason

@@ -14,7 +14,7 @@ from functools import lru_cache
 from typing import Any, Final
 
 from agentscaler.catalog.signals import DEMAND_SIGNALS, ESSENTIAL, IN_STATUS
-from agentscaler.controller.status import conditions
+from agentscaler.controller.status import conditions, last_decision
 from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.controller.status.gate import without_obsolete
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
@@ -60,6 +60,7 @@ def basis(inputs: Inputs, outcome: Outcome, fingerprint: str) -> tuple[object, .
         fingerprint,
         conditions.conditions(inputs, outcome),
         inputs.is_new_decision,
+        last_decision.is_outdated(inputs),
         decision and (decision.current, decision.settings, decision.recommended, decision.diagnosis),
         [inputs.observation.signal(name).health in _LASTING for name in ESSENTIAL],
         stored_state.replica_requests(outcome.state),
@@ -127,7 +128,9 @@ def needs_write(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
 def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     """Return whether to write even under congestion: a key condition flipped, a setting or a request changed."""
     flips = [_statuses(each) for each in (new, old)]
-    moved = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
+    is_new = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
+    advises = new.get("recommended") != old.get("recommended")
+    moved = is_new and (advises or not last_decision.is_no_change(new.get("lastDecision") or {}))
     ordered = stored_state.stored_replica_requests(old) not in ({}, stored_state.stored_replica_requests(new))
     return moved or ordered or flips[0] != flips[1]
 
@@ -239,11 +242,12 @@ def _decided(inputs: Inputs, decision: Decision, outcome: Outcome, old: Mapping[
     if decision.recommended != decision.settings:
         parts["recommended"] = settings_file.to_status(decision.recommended)
     advises = parts.get("recommended") != old.get("recommended") and not changed
-    if not inputs.is_new_decision or not (changed or advises or "lastDecision" not in old):
+    is_due = changed or advises or "lastDecision" not in old or last_decision.is_outdated(inputs)
+    if not inputs.is_new_decision or not is_due:
         return parts
     head = {"at": now, "reason": str(decision.reason), "summary": decision.summary[:_SENTENCE]}
     moved = {**head, **_moves(decision.current, outcome.applied(decision))} if changed else None
-    records = list(old.get("records") or ())
+    records = [each for each in old.get("records") or () if not last_decision.is_void(each, inputs)]
     return parts | {
         "lastDecision": head,
         "records": ([moved] if moved else []) + records[: MAX_RECORDS - bool(moved)],

@@ -27,6 +27,9 @@ from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, Settings, changed_settings, describe
 from agentscaler.core.sizing.proposal import Proposal
 
+NO_CHANGE = "no change"
+"""The start of the summary of every decision that changes nothing."""
+
 NO_CHANGE_SUMMARIES = {
     Diagnosis.IDLE: "no traffic",
     Diagnosis.STEADY: "capacity matches the load",
@@ -100,8 +103,8 @@ def _decisive_steps(steps: list[Step], before: int | str | None, after: int | st
 
 def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Diagnosis) -> str:
     if not settings.replicas:
-        return "no change: the service is scaled to zero"
-    summary = f"no change: {NO_CHANGE_SUMMARIES[diagnosis]}"
+        return f"{NO_CHANGE}: the service is scaled to zero"
+    summary = f"{NO_CHANGE}: {NO_CHANGE_SUMMARIES[diagnosis]}"
     if proposal.binding_limits:
         summary += f"; {proposal.binding_limits[0].message}"
     return summary

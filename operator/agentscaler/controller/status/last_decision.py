@@ -1,0 +1,76 @@
+"""Decides when a decision that changes nothing replaces `status.lastDecision`. Pure.
+
+A *hold* is the reason for which nothing changes, such as Stabilized. Most holds come and go with the load, and are not
+worth a write. So only a lasting hold enters the status, and a stored hold leaves it when it has ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any, Final
+
+from agentscaler.api.conditions import Reason
+from agentscaler.controller.status.facts import Inputs
+from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.explanation.summary import NO_CHANGE
+from agentscaler.core.model.decision import Decision
+
+LASTING_HOLDS: Final = frozenset(
+    {
+        Reason.BOUNDED_MIN,
+        Reason.HOLDING_CONFLICT,
+        Reason.HOLDING_STATE,
+        Reason.NO_RUNS_YET,
+        Reason.PAUSED,
+    }
+)
+"""The holds that waiting does not end. They also replace a change, which stays in `status.records`."""
+SHOWN_SECONDS: Final = 120.0
+"""How long a decision is shown before one without a change replaces it. This bounds the writes if a hold flaps."""
+
+
+def is_outdated(inputs: Inputs) -> bool:
+    """Return whether the stored last decision must give way to the current one, although that changes nothing."""
+    status = inputs.record.status
+    stored = status.get("lastDecision")
+    decision = inputs.decision
+    if not stored or decision is None or decision.changed:
+        return False
+    if any(each.get("at") == stored.get("at") and is_void(each, inputs) for each in status.get("records") or ()):
+        return True
+    is_hold = is_no_change(stored) and stored.get("reason") != Reason.STEADY
+    if is_hold and status.get("observedGeneration") != inputs.record.generation:
+        return True  # The summary may quote the old spec, and the status is written anyway.
+    if decision.reason == stored.get("reason") and is_no_change(stored):
+        return False
+    return (is_hold or _is_lasting(decision)) and _has_been_shown(stored, inputs.now)
+
+
+def is_no_change(stored: Mapping[str, Any]) -> bool:
+    """Return whether a stored decision has changed no setting."""
+    return str(stored.get("summary")).startswith(NO_CHANGE)
+
+
+def is_void(record: Mapping[str, Any], inputs: Inputs) -> bool:
+    """Return whether a record only gave first values to settings that the pods turn out not to have.
+
+    The first decision can precede the recognition of an exporter, and then assumes a cache and a circuit breaker.
+    """
+    absent = inputs.resolved.absent if inputs.resolved is not None else frozenset()
+    settings = record.get("to") or {}
+    return bool(settings) and not record.get("from") and absent.issuperset(settings)
+
+
+def _is_lasting(decision: Decision) -> bool:
+    # A service reaches and leaves the minimum of its spec with the load, and the user expects that.
+    is_at_minimum = any(each.limit == Cause.MINIMUM.label for each in decision.binding_limits[:1])
+    return decision.reason in LASTING_HOLDS and not (decision.reason is Reason.BOUNDED_MIN and is_at_minimum)
+
+
+def _has_been_shown(stored: Mapping[str, Any], now: float) -> bool:
+    try:
+        decided_at = datetime.fromisoformat(str(stored.get("at"))).timestamp()
+    except ValueError:  # The API server accepts some forms of a time that Python does not.
+        return True
+    return abs(now - decided_at) >= SHOWN_SECONDS  # The clock may have moved back.
