@@ -23,6 +23,7 @@ LASTING_HOLDS: Final = frozenset(
         Reason.HOLDING_STATE,
         Reason.NO_RUNS_YET,
         Reason.PAUSED,
+        Reason.WORK_NOT_VISIBLE,
     }
 )
 """The holds that waiting does not end. They also replace a change, which stays in `status.records`."""
