@@ -52,7 +52,7 @@ def opentelemetry(metric: str, *, is_stable: bool = True, **options: Any) -> Cas
     return Case(
         "fastapi",
         "opentelemetry",
-        (0, 3) if is_fixed else (0.5, 1),
+        (1, 3) if is_fixed else (1, 2.5),
         () if is_fixed else warnings,
         options,
         variables,
@@ -103,22 +103,22 @@ CASES = {
     ),
     "fastapi-histogram-only": shape(
         "fastapi",
-        (0.5, 1),
+        (1, 3),
         options={"instrumentator": {"should_group_status_codes": False}, "latency": {"buckets": BUCKETS}},
         variables={"EXPORTER": "instrumentator"},
     ),
-    "flask": Case("flask", "prometheus-flask-exporter", (0.5, 1), (f"Pass buckets={BUCKETS} to", STOPS_EARLY)),
-    "flask-fixed": Case("flask", "prometheus-flask-exporter", (0, 3), (STOPS_EARLY,), {"buckets": BUCKETS}),
+    "flask": Case("flask", "prometheus-flask-exporter", (1, 2.5), (f"Pass buckets={BUCKETS} to", STOPS_EARLY)),
+    "flask-fixed": Case("flask", "prometheus-flask-exporter", (1, 3), (STOPS_EARLY,), {"buckets": BUCKETS}),
     "django": Case("django", "django-prometheus", (2.5, 5), (STOPS_EARLY,)),
     "django-buckets": Case(
         "django", "django-prometheus", (3, 7.5), (STOPS_EARLY,), {"PROMETHEUS_LATENCY_BUCKETS": BUCKETS}
     ),
     "express": shape("express", (0.3, 1.5), ADD_BUCKETS, counts_probes=True),
-    "express-paths": shape("express", (0, 3), options={"includePath": True, "buckets": BUCKETS}),
-    "express-fixed": shape("express", (0, 3), options={"includeMethod": True, "buckets": BUCKETS}),
+    "express-paths": shape("express", (1, 3), options={"includePath": True, "buckets": BUCKETS}),
+    "express-fixed": shape("express", (1, 3), options={"includeMethod": True, "buckets": BUCKETS}),
     "express-streams": shape(
         "express",
-        (0, 3),
+        (1, 3),
         options={"includeMethod": True, "includePath": True, "buckets": BUCKETS},
         routes=("POST /start", "GET /run"),
         quick_rate=2.0,
@@ -131,10 +131,10 @@ CASES = {
         routes=("POST /threads/thread_x{number}/run",),
         hold="The path label probably contains IDs",
     ),
-    "go": shape("go", (0.5, 1), ADD_BUCKETS, has_gauge=True),
-    "go-fixed": shape("go", (0, 3), options={"Buckets": BUCKETS}, has_gauge=True),
+    "go": shape("go", (1, 2.5), ADD_BUCKETS, has_gauge=True),
+    "go-fixed": shape("go", (1, 3), options={"Buckets": BUCKETS}, has_gauge=True),
     "go-native": shape(
-        "go", (0.55, 0.75), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
+        "go", (1.1, 1.4), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
     ),
     "go-by-hand": shape(
         "go", (3, 7.5), options={"Buckets": BUCKETS}, variables={"STATUS_LABEL": "status"}, has_gauge=True
@@ -146,5 +146,5 @@ CASES = {
         (f"has no buckets, so the latency is unknown. Set {SPRING_BUCKETS}",),
         has_gauge=True,
     ),
-    "spring-fixed": Case("spring", "micrometer", (0, 3), arguments=(f"--{SPRING_BUCKETS}",), has_gauge=True),
+    "spring-fixed": Case("spring", "micrometer", (1, 3), arguments=(f"--{SPRING_BUCKETS}",), has_gauge=True),
 }

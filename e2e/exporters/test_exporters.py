@@ -32,7 +32,8 @@ START_SECONDS = 600.0
 LOAD_SECONDS = 160.0
 """The load lasts longer than the window of ratios and quantiles."""
 RUN_RATE, PROBE_RATE = 2.0, 1.0
-SUCCESS_SECONDS, FAILURE_SECONDS = 0.6, 3.1
+SUCCESS_SECONDS, FAILURE_SECONDS = 1.2, 3.1
+"""A request of less than a second would be no run."""
 RUNS = [*[("200", SUCCESS_SECONDS)] * 7, *((status, FAILURE_SECONDS) for status in ("503", "429", "exception"))]
 """The status and duration of ten runs. A status that is no number raises an exception that no handler catches."""
 MEAN_SECONDS = sum(seconds for _, seconds in RUNS) / len(RUNS)
@@ -188,7 +189,7 @@ def test_exporter(results: Results, name: str) -> None:
     rate = RUN_RATE + PROBE_RATE * case.counts_probes + case.quick_rate
     failed_rate = RUN_RATE * (0.3 if case.sees_429 else 0.2)
     assert values["requestRate60"] == pytest.approx(rate, rel=0.1)
-    assert values["errorRatio"] == pytest.approx(failed_rate / rate, abs=0.03)
+    assert values["errorRatio"] == pytest.approx(failed_rate / RUN_RATE, abs=0.03)
     assert values["serviceTime120"] == pytest.approx(MEAN_SECONDS * RUN_RATE / rate, rel=0.15)
     assert signals["inFlight"].get("derived", False) is not case.has_gauge
     assert 1 <= values["inFlight"] <= 6
