@@ -133,9 +133,7 @@ CASES = {
     ),
     "go": shape("go", (1, 2.5), ADD_BUCKETS, has_gauge=True),
     "go-fixed": shape("go", (1, 3), options={"Buckets": BUCKETS}, has_gauge=True),
-    "go-native": shape(
-        "go", (1.1, 1.4), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True
-    ),
+    "go-native": shape("go", (1.1, 1.4), options={"NativeHistogramBucketFactor": 1.1}, has_gauge=True, is_native=True),
     "go-by-hand": shape(
         "go", (3, 7.5), options={"Buckets": BUCKETS}, variables={"STATUS_LABEL": "status"}, has_gauge=True
     ),
