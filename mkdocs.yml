@@ -38,6 +38,7 @@ nav:
       - concepts/overview.md
       - concepts/agentdeployment.md
       - concepts/scaling.md
+      - concepts/visible-work.md
       - concepts/without-the-gate.md
       - concepts/metrics.md
       - concepts/gate.md

@@ -10,6 +10,7 @@ from rich.text import Text
 
 from agentscaler.api.conditions import ConditionType
 from agentscaler.core.estimators.slo.measurement import SIGNALS
+from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import Health
 from agentscaler_cli.common.formatting import DASH, plain_table, quantity
@@ -35,11 +36,25 @@ def objective_rows(status: Mapping[str, Any], record: Mapping[str, Any] | None =
     given = (status.get("effective") or {}).get("objectives") or {}
     # Every object has a default objective for queue wait, but only a gate or the agent contract measures it.
     has_queue = signals.get(SIGNALS[Objective.QUEUE_WAIT], {}).get("health", Health.EMPTY) != Health.EMPTY
+    names = [name for name in SIGNALS if name in given and (name is not Objective.QUEUE_WAIT or has_queue)]
+    if not message or not names:
+        return ()
+    lines = _lines_by_objective(message, names)
     return tuple(
-        _row(name, given[name], signals.get(signal, {}).get("value"), limit, message)
-        for name, signal in SIGNALS.items()
-        if name in given and message and (name is not Objective.QUEUE_WAIT or has_queue)
+        _row(name, given[name], signals.get(SIGNALS[name], {}).get("value"), limit, lines.get(name)) for name in names
     )
+
+
+def _lines_by_objective(message: str, names: list[Objective]) -> dict[Objective, str]:
+    """Assign the lines of the ObjectivesMet condition to the objectives that they concern."""
+    lines = message.splitlines()
+    own = {name: line for name in names for line in lines if line.startswith(f"{name} ")}
+    unseen = next((line for line in lines if line.startswith(UNSEEN_WORK)), None)
+    if unseen is None:
+        return own
+    # The values that are measured on other requests than the agent's work must not be shown as met.
+    of_runs = [name for name in names if name is not Objective.MEMORY and name not in own]
+    return dict.fromkeys(of_runs[1:], "Unknown, for the same reason.") | dict.fromkeys(of_runs[:1], unseen) | own
 
 
 def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
@@ -51,7 +66,7 @@ def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
 
 
 def _row(
-    name: Objective, given: Mapping[str, Any], value: float | str | None, limit: int | None, message: str
+    name: Objective, given: Mapping[str, Any], value: float | str | None, limit: int | None, line: str | None
 ) -> ObjectiveRow:
     measured = quantity(SIGNALS[name], value)
     if "quantile" in given:
@@ -62,7 +77,7 @@ def _row(
     if name is Objective.MEMORY and value is not None and limit:
         measured = f"{float(value) / limit:.0%} ({measured})"
         value = float(value) / limit
-    if line := next((each for each in message.splitlines() if each.startswith(f"{name} ")), None):
+    if line:
         state = Text(line, style="yellow")
     elif value is None:
         state = Text(DASH)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
 from agentscaler_cli.inspection.explain import explained, from_status
 from agentscaler_cli.inspection.objectives import objective_rows
 from tests.support.cli.output import NOW, printed
@@ -46,6 +47,15 @@ def test_a_decision_record_gives_current_values():
         ("1.0%", "Above the target, but chance can explain that."),
         ("50% (512.0Mi)", "Met."),
     ]
+
+
+def test_nothing_is_called_met_while_the_work_is_not_visible():
+    message = f"{UNSEEN_WORK} Add spec.gate."
+    status = STATUS | {
+        "signals": [{"name": name, "value": "0", "health": "Fresh"} for name in ("latency", "errorRatio")],
+        "conditions": [{"type": "ObjectivesMet", "status": "Unknown", "reason": "NoRunsYet", "message": message}],
+    }
+    assert [row.state.plain for row in objective_rows(status)] == [message, "Unknown, for the same reason.", "-"]
 
 
 def test_nothing_is_called_met_that_an_older_operator_did_not_judge():

@@ -17,6 +17,8 @@ from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.runs import TARGET_FACTOR
 from agentscaler.core.model.wording import rounded
 
+UNSEEN_WORK = "Objectives cannot be judged."
+"""The start of the line, by which the command line tells it from the lines about single objectives."""
 _COUNT_CALLS = "set spec.gate.providers, and set spec.tuning.workers.initial to the runs that a pod executes at once"
 """The remedy for work that continues after its response."""
 _EARLY_RESPONSES = (
@@ -39,8 +41,8 @@ _REMEDY_WITH_GATE = (
 """How to make the runs of a service with a gate visible."""
 _REMEDY_WITHOUT_GATE = (
     f"If the agent streams or uses WebSockets, add spec.gate. If it works after its response, also {_COUNT_CALLS}. "
-    "Alternatively, time whole runs in the agent, and name that histogram in spec.signals.overrides.requests, duration "
-    "and latency."
+    "Alternatively, time whole runs in the agent, and name those metrics in spec.signals.overrides.requests, "
+    "failedRequests, duration and latency."
 )
 """The same for a service with only its own metrics."""
 

@@ -76,7 +76,7 @@ async def test_a_timer_that_stops_early_keeps_the_pods_until_whole_runs_are_name
     assert (status["diagnosis"], status["lastDecision"]["reason"]) == ("WorkNotVisible", "NoRunsYet")
     assert (stage.conditions()["Ready"], stage.conditions()["ObjectivesMet"]) == ("True", "Unknown")
     assert status["memory"]["core"]["found_replicas"] == FOUND
-    assert "spec.signals.overrides.requests, duration and latency" in condition(stage, "ObjectivesMet")["message"]
+    assert "spec.signals.overrides.requests" in condition(stage, "ObjectivesMet")["message"]
 
     whole_runs = {"metric": "chat_seconds", "kind": "Histogram"}
     overrides = dict.fromkeys(("requests", "duration", "latency"), whole_runs)
