@@ -2,7 +2,11 @@
 
 A WebSocket can stay open for hours. So can a *subscription*, which is a GraphQL response that waits for later results.
 If each of them kept a worker, a few idle clients would block the pod. The gate therefore counts each *active period*,
-in which messages flow, as one run, and frees the worker in between.
+in which messages flow, as one run, and frees the worker in between. If the agent has only acknowledged a message, the
+silence until its answer is load without a worker, and both periods are one run (see `protocols/turns.py`).
+
+Invariant: the recorded duration of a run excludes the gate's wait for further messages. Otherwise every login would
+look like a run of `IDLE_SECONDS`.
 
 A *kind* is a group of similar requests, for which the gate remembers how they usually behave.
 
@@ -15,19 +19,23 @@ from __future__ import annotations
 
 import asyncio
 import math
-from collections.abc import Iterator
-from contextlib import contextmanager
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager, suppress
 from typing import Final
 
 from aiohttp import ClientResponse
 
 from agentscaler_gate.inbound.exchange import Exchange
 from agentscaler_gate.protocols.socket_activity import SocketActivity
+from agentscaler_gate.protocols.turns import Turn
 from agentscaler_gate.transport.http import pass_on
 from agentscaler_gate.transport.tunnel import tunnel
-from agentscaler_runtime import Runtime
+from agentscaler_runtime import Run, Runtime
 from agentscaler_runtime.kinds import Kind
-from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
+from agentscaler_runtime.quick_lane import Timed
+from agentscaler_runtime.runtime import ObservedRun
+from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, IDLE_SECONDS, MessageActivity
 
 THINKING_SECONDS: Final = 8.0
 """How long the gate waits for the first token on a new, silent connection, before it treats the connection as idle.
@@ -39,7 +47,8 @@ as logins, block workers for longer.
 
 async def pass_on_websocket(runtime: Runtime, exchange: Exchange, response: ClientResponse) -> None:
     """Pass on the frames of a WebSocket in both directions, until one side closes it."""
-    activity = SocketActivity()
+    is_compressed = "permessage-deflate" in response.headers.get("Sec-WebSocket-Extensions", "")
+    activity = exchange.progress.new_socket_activity(is_compressed=is_compressed)
     exchange.activity = activity
     with _counting_active_periods(runtime, activity, exchange):
         await tunnel(exchange.request, response, activity.from_client.feed, activity.from_agent.feed)
@@ -65,36 +74,149 @@ async def pass_on_subscription(runtime: Runtime, exchange: Exchange, upstream: C
 
 @contextmanager
 def _counting_active_periods(runtime: Runtime, activity: MessageActivity, exchange: Exchange) -> Iterator[None]:
-    """Run `_count_active_periods` in the background during the context, if the connection is a run."""
+    """Count the active periods in the background during the context, if the connection is a run."""
     exchange.progress.upgraded(activity)
-    task = None if exchange.run is None else asyncio.create_task(_count_active_periods(runtime, activity, exchange))
+    if exchange.run is None:
+        yield
+        return
+    periods = ActivePeriods(runtime, activity, exchange.client)
+    task = asyncio.create_task(periods.count(exchange.run, exchange.timed, exchange.worker))
     try:
         yield
     finally:
-        if task is not None:
-            task.cancel()
+        # The runner records an unfinished first period before the canceled task runs again.
+        periods.closed(exchange.run, exchange.timed)
+        task.cancel()
 
 
-async def _count_active_periods(runtime: Runtime, activity: MessageActivity, exchange: Exchange) -> None:
-    """Count each active period of a WebSocket or a subscription as one run.
+class ActivePeriods:
+    """Counts the runs of one WebSocket or subscription.
 
-    The first period uses the worker for which the request has waited. Each later one takes a worker without
-    waiting, because heartbeats and cancellations would be stuck behind a queued message on the same connection.
+    Args:
+        runtime: The pod's workers and metrics.
+        activity: The messages of the connection.
+        client: The ID of the client, by which the queue shares workers fairly.
+        clock: The clock of `activity`.
     """
-    timed = exchange.timed  # measures the first period, so that the gate learns whether this kind falls idle quickly
-    waited_seconds = 0.0 if timed is None else await _wait_for_first_token(activity, timed.kind)
-    await activity.wait_idle()
-    if timed is not None:
-        timed.started_at += waited_seconds  # the gate's own wait is not part of the run's duration
-        timed.status = 101  # with a status, the duration counts toward whether this kind is quick
-    await exchange.worker.aclose()  # ends the first run
-    while True:
-        await activity.wait_active()
-        with runtime.unqueued_run(exchange.client):
-            try:
-                await activity.wait_idle()
-            except asyncio.CancelledError:  # the connection has closed, which is a normal end of the run
-                return
+
+    def __init__(
+        self, runtime: Runtime, activity: MessageActivity, client: str, clock: Callable[[], float] = time.monotonic
+    ) -> None:
+        self._runtime = runtime
+        self._activity = activity
+        self._client = client
+        self._clock = clock
+        self._is_first = True
+        self._run: ObservedRun | None = None
+        """The current run, unless it is the first period."""
+        self._began_at = clock()
+        self._left_waiting_at: float | None = None
+        """When the connection closed, if its client was still waiting for the agent."""
+
+    async def count(self, first_run: Run, timed: Timed | None, worker: AsyncExitStack) -> None:
+        """Count runs until the task is canceled.
+
+        The first period uses the worker for which the request has waited. Each later one takes a worker without
+        waiting, because heartbeats and cancellations would be stuck behind a queued message on the same connection.
+
+        Args:
+            first_run: The run of the request that has opened the connection.
+            timed: Measures the first period, so that the gate learns whether this kind falls idle quickly.
+            worker: Holds the worker of `first_run`.
+        """
+        activity = self._activity
+        waited_seconds = 0.0 if timed is None else await _wait_for_first_token(activity, timed.kind)
+        await activity.wait_idle()
+        if timed is not None:
+            timed.started_at += waited_seconds  # the gate's own wait is not part of the run's duration
+            timed.status = 101  # with a status, the duration counts toward whether this kind is quick
+        self._end_first_period(first_run)
+        await worker.aclose()
+        try:
+            while True:
+                run = await self._wait_for_next_period()
+                with self._runtime.worker_for(run, self._client):
+                    await activity.wait_idle()
+        finally:  # the connection has closed, which is a normal end of a run
+            self._finish(self._worked_until())
+
+    def closed(self, first_run: Run, timed: Timed | None) -> None:
+        """Record that the connection has closed. A client that gives up has waited until now, and that must show."""
+        activity = self._activity
+        now = self._clock()
+        if isinstance(activity, SocketActivity):
+            may_be_login = self._is_first and (timed is None or not timed.kind.replies_late)
+            if now < activity.awaited_until or (activity.lacks_reply and not may_be_login):
+                self._left_waiting_at = now
+        if self._is_first:
+            self._end_first_period(first_run)
+
+    @property
+    def _turn(self) -> Turn | None:
+        return self._activity.turn if isinstance(self._activity, SocketActivity) else None
+
+    def _end_first_period(self, first_run: Run) -> None:
+        self._is_first = False
+        first_run.idle_seconds = self._clock() - self._worked_until()
+
+    def _worked_until(self) -> float:
+        """Return the last sign of work in the current run."""
+        if self._left_waiting_at is not None:
+            return self._left_waiting_at
+        turn = self._turn
+        # Heartbeats that follow an acknowledgement closely look like messages, and must not prolong the turn.
+        if turn is not None and turn.is_open(self._clock()):
+            return max(turn.acknowledged_at, self._began_at)
+        return max(self._activity.message_at, self._began_at)
+
+    async def _wait_for_next_period(self) -> ObservedRun:
+        """Wait until an idle connection is active, and return the run to which the new period belongs."""
+        turn = self._turn
+        worked_until = self._worked_until()
+        if turn is not None and turn.answered_at is None and await self._outwait_silence(turn, worked_until):
+            return self._begin(turn.asked_at)
+        self._finish(worked_until)
+        await self._activity.wait_active()
+        return self._begin(self._activity.message_at)
+
+    async def _outwait_silence(self, turn: Turn, worked_until: float) -> bool:
+        """Count a silent turn as load while its answer is awaited. Return whether the next period continues the turn.
+
+        The turn holds no worker meanwhile, so a wrong guess delays no other request.
+        """
+        kind = turn.kind
+        # Other connections change what is known about the kind, so the turn is examined again and again.
+        while not self._activity.is_active and turn.is_open(self._clock()):
+            if self._clock() < turn.awaited_until:
+                turn.was_awaited = True
+                self._begin(turn.asked_at)
+            else:
+                self._finish(worked_until)
+            if self._clock() >= turn.asked_at + kind.patience_seconds:
+                turn.give_up()
+            with suppress(TimeoutError):
+                async with asyncio.timeout(IDLE_SECONDS):
+                    await self._activity.wait_active()
+        if turn.answered_at is not None:
+            kind.answered(turn.answered_at - turn.asked_at)
+            return turn.was_awaited or kind.answers_late  # otherwise the message is more likely a notification
+        if turn is self._turn and turn.is_open(self._clock()):  # only a burst of heartbeats has ended the silence
+            return self._run is not None
+        turn.give_up()
+        return False
+
+    def _begin(self, began_at: float) -> ObservedRun:
+        """Return the current run. If there is none, begin one whose work began at this time."""
+        if self._run is None:
+            self._run = self._runtime.observe_run()
+            self._began_at = began_at
+        return self._run
+
+    def _finish(self, worked_until: float) -> None:
+        """Record the current run, if there is one."""
+        if self._run is not None:
+            self._run.finish(max(worked_until - self._began_at, 0.0))
+            self._run = None
 
 
 async def _wait_for_first_token(activity: MessageActivity, kind: Kind) -> float:

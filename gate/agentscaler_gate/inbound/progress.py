@@ -30,10 +30,12 @@ from agentscaler_gate.inbound import conventions
 from agentscaler_gate.inbound.event_streams import EventStream
 from agentscaler_gate.protocols import jobs
 from agentscaler_gate.protocols.events import Event, Events, is_heartbeat
+from agentscaler_gate.protocols.socket_activity import SocketActivity
 from agentscaler_gate.protocols.sse_sessions import SseSession, response_in, session_key
 from agentscaler_gate.work.tracker import QUIET_SECONDS, Work, busy_until
 from agentscaler_runtime.json_rpc import Message
 from agentscaler_runtime.outcome import Outcome
+from agentscaler_runtime.signature import route_of
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, MessageActivity
 
 _GRADIO_STREAM_FOLLOWS_SECONDS: Final = 5.0
@@ -125,7 +127,8 @@ class Progress:
         # A WebSocket or a subscription is work for a short time after a message, or while a reply is expected.
         if (activity := self._socket_activity) is not None:
             has_worker = self._is_run and activity.is_active
-            return not has_worker and now < busy_until(activity)
+            awaits_answer = isinstance(activity, SocketActivity) and now < activity.awaited_until
+            return not has_worker and (awaits_answer or now < busy_until(activity))
         if self._is_run:
             return 0
         if self._streamed_session is not None:
@@ -168,6 +171,11 @@ class Progress:
             self._posted_session = session
             for message in self._messages:
                 session.sent(message)
+
+    def new_socket_activity(self, *, is_compressed: bool) -> SocketActivity:
+        """Return a tracker for the frames of this request's WebSocket, which knows the earlier turns on its route."""
+        work = self._work
+        return SocketActivity(work.clock, work.turn_kinds, route_of(self._path), is_compressed=is_compressed)
 
     def upgraded(self, activity: MessageActivity) -> None:
         """Record that the connection has become a WebSocket or a subscription."""

@@ -3,6 +3,7 @@
 A WebSocket is *active*, and counts as a run that holds a worker, while messages flow or a client's message awaits its
 reply. Otherwise it is *idle*. The runtime's `MessageActivity` has those rules. This module applies them to the raw
 bytes that the gate sees, and adds a rule for the *opening message*, which a client sends right after it has connected.
+It also follows the latest *turn*, whose answer can still be outstanding on an idle connection (see `turns.py`).
 """
 
 from __future__ import annotations
@@ -14,28 +15,59 @@ from collections.abc import Callable
 from typing import Final
 
 from agentscaler_gate.protocols.frames import Frames
+from agentscaler_gate.protocols.turns import Turn, TurnKinds
 from agentscaler_runtime.socket_activity import HEARTBEAT_BYTES, IDLE_SECONDS, REPLY_SECONDS, MessageActivity
 
 __all__ = ["IDLE_SECONDS", "REPLY_SECONDS", "SocketActivity"]
 
 _MIN_SLEEP_SECONDS: Final = IDLE_SECONDS / 8
 """The shortest time between two checks for silence. The runtime checks for idle connections as often."""
+_COMPRESSION_RATIO: Final = 3
+"""By how much a message is assumed to have shrunk. A compressed question is often as short as a plain heartbeat."""
 
 
 class SocketActivity(MessageActivity):
     """Tracks the frames of one WebSocket.
 
+    Args:
+        clock: A monotonic clock, in seconds.
+        kinds: What the gate has learned about turns. All connections share it.
+        route: The path of the connection, without the IDs in it.
+        is_compressed: Whether the client and the agent compress their messages.
+
     Attributes:
+        turn: The turn of the client's last message that was not a heartbeat.
         from_client: Must be fed the bytes that the client sends.
         from_agent: Must be fed the bytes that the agent sends.
     """
 
-    def __init__(self, clock: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self,
+        clock: Callable[[], float] = time.monotonic,
+        kinds: TurnKinds | None = None,
+        route: str = "",
+        *,
+        is_compressed: bool = False,
+    ) -> None:
         super().__init__(clock)
-        self.from_client = Frames(self.client_sent)
-        self.from_agent = Frames(self.agent_sent)
+        ratio = _COMPRESSION_RATIO if is_compressed else 1
+        self.turn: Turn | None = None
+        self.from_client = Frames(lambda size, new: self.client_sent(size * ratio, new))
+        self.from_agent = Frames(lambda size, new: self.agent_sent(size * ratio, new))
+        self._kinds = kinds or TurnKinds()
+        self._route = route
         self._on_reply: Callable[[], None] | None = None
         """Called if the agent replies to the opening message after a silence. None if no such reply is expected."""
+
+    @property
+    def awaited_until(self) -> float:
+        """The time until which the agent is assumed to prepare an answer, or minus infinity."""
+        return -math.inf if self.turn is None else self.turn.awaited_until
+
+    @property
+    def lacks_reply(self) -> bool:
+        """Whether the connection is active because the agent has not even acknowledged the client's message."""
+        return self._clock() < self._reply_until
 
     async def outwait_opening(self, patience_seconds: float, on_reply: Callable[[], None]) -> float:
         """Shorten the wait for a reply to the opening message. Return the seconds that were waited in vain.
@@ -76,11 +108,16 @@ class SocketActivity(MessageActivity):
         """Record a message of the client. Unless it is a heartbeat, the agent's next reply may be to this message."""
         if size > HEARTBEAT_BYTES:
             self._on_reply = None
+            now = self._clock()
+            kind = self._kinds.of(self._route, is_opening=now - self._opened_at < IDLE_SECONDS)
+            self.turn = Turn(kind, asked_at=now, acknowledged_at=now)
         super().client_sent(size, new)
 
     def agent_sent(self, size: int, new: bool = True) -> None:
         """Record a message of the agent."""
         super().agent_sent(size, new)
+        if self.turn is not None:
+            self.turn.agent_sent(size, self._frame_at, is_heartbeat=self.message_at < self._frame_at)
         # The base class resets `asked_at` if the message is a reply, and not only a heartbeat.
         has_replied = self.asked_at == -math.inf
         if self._on_reply is not None and has_replied:

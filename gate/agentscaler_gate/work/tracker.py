@@ -28,6 +28,7 @@ from aiohttp import web
 from prometheus_client import CollectorRegistry, Counter, Gauge
 
 from agentscaler_gate.protocols.polling import PollingSessions
+from agentscaler_gate.protocols.turns import TurnKinds
 from agentscaler_gate.protocols.upgrade import is_websocket
 from agentscaler_gate.transport.http import REFUSAL_STATUSES
 from agentscaler_gate.work.background import BackgroundRuns
@@ -78,6 +79,7 @@ class Work:
         self.clock = clock
         self.background = BackgroundRuns(running, clock)
         self.polling = PollingSessions(clock)
+        self.turn_kinds = TurnKinds()
         self.call_refused_at = -math.inf
         """When the egress proxy last responded to a provider call with 429 or 503."""
         self.ended_runs = 0

@@ -193,6 +193,18 @@ def test_a_websocket_is_work_while_a_short_message_has_no_reply() -> None:
     assert (pod.after(QUIET_SECONDS - 1), pod.after(1)) == (1, 0)
 
 
+def test_a_websocket_is_work_while_the_answer_to_an_acknowledged_message_is_awaited() -> None:
+    pod = Pod()
+    pod.work.turn_kinds.of("/chat/*", is_opening=False).answered(120.0)
+    progress = pod.open("/chat/7", run=True)
+    activity = progress.new_socket_activity(is_compressed=False)
+    progress.upgraded(activity)
+    pod.now += 10
+    activity.from_client.feed(b"\x81\x64" + bytes(100))
+    activity.from_agent.feed(b"\x81\x02ok")
+    assert (pod.after(179), pod.after(1)) == (1, 0)
+
+
 @pytest.mark.parametrize("size", [20, 200])
 def test_a_socketio_polling_session_is_work_while_a_message_has_no_reply(size: int) -> None:
     pod = Pod()

@@ -167,11 +167,15 @@ class WorkerLimiter:
         self._metrics.refresh()
         return True
 
-    def take(self, client: str = "") -> None:
-        """Take a worker now, even above the limit, for work that cannot wait. Then `release` it with the client."""
+    def take(self, client: str = "", *, starts_run: bool = True) -> None:
+        """Take a worker now, even above the limit, for work that cannot wait. Then `release` it with the client.
+
+        Without `starts_run`, the worker is for a run whose queue wait has already been recorded.
+        """
         self._start_above_limit()
         self.queue.count(client, 1)
-        self._metrics.queue_wait.observe(0.0)
+        if starts_run:
+            self._metrics.queue_wait.observe(0.0)
 
     def start_early(self, waiter: Waiter, *, in_turn: bool = True) -> None:
         """Start a waiting run now, above the limit. Use it only without `pod`.

@@ -48,11 +48,13 @@ class Run:
 
     Attributes:
         queue_wait_seconds: How long the run waited for a worker. It is exactly 0 if a worker was free.
+        idle_seconds: How long the run kept its worker after its work had ended. The recorded duration excludes it.
     """
 
     def __init__(self, queue_wait_seconds: float, timed: Timed | None = None) -> None:
         self._timed = timed
         self.queue_wait_seconds = queue_wait_seconds
+        self.idle_seconds = 0.0
         self._failed = False
         self._abandoned = False
 
@@ -330,9 +332,10 @@ class Runtime:
             if admission is ORDINARY:
                 self._limiter.lane.own_runs.remove(arrived_at + wait_seconds)
             if not run.is_quick:
-                self.metrics.count_run(status, time.monotonic() - arrived_at)
+                self.metrics.count_run(status, time.monotonic() - arrived_at - run.idle_seconds)
             else:
                 self.metrics.quick_requests.labels(status).inc()
+            admitted = admitted._replace(at=admitted.at + run.idle_seconds)
             # Quick requests stay in the cohorts. If only those of an empty pod did, every fuller pod would seem slow.
             self.metrics.cohorts.finish(admitted, succeeded=status == "success" and not run.abandoned)
             self._limiter.finish(admission)
@@ -372,6 +375,19 @@ class Runtime:
         """Start to measure a run that a proxy does not limit. It delays neither other runs nor `wait_drained`."""
         self.metrics.queue_wait.observe(0.0)
         return ObservedRun(self.metrics, self._observed_runs, self._running_elsewhere)
+
+    @contextmanager
+    def worker_for(self, run: ObservedRun, client: str = "") -> Iterator[None]:
+        """Let an observed run hold a worker during the context. It takes one at once, even above the limit."""
+        self._observed_runs.remove(run)  # the worker counts as its load meanwhile
+        self._limiter.take(client, starts_run=False)
+        self._limiter.lane.untimed_runs += 1
+        try:
+            yield
+        finally:
+            self._limiter.lane.untimed_runs -= 1
+            self._limiter.release(client)
+            self._observed_runs.add(run)
 
     def should_close_connection(self, run: Run) -> bool:
         """Return whether the response to this run should carry `Connection: close`.
