@@ -7,6 +7,9 @@ from dataclasses import dataclass, field
 
 Labels = Mapping[str, str]
 
+BESIDE_POSTS = ""
+"""Stands for the method of a protocol's return channel, such as an MCP notification stream or a Socket.IO poll."""
+
 
 @dataclass(frozen=True, slots=True)
 class Timings:
@@ -30,7 +33,10 @@ class Inventory:
     lowest_values: Mapping[str, float] = field(default_factory=dict)
     """The lowest recent value of each gauge."""
     timings: Mapping[str, Mapping[str, Timings]] = field(default_factory=dict)
-    """By histogram, and then by method. Empty without a latency target."""
+    """By histogram, and then by method. Empty without a latency target.
+
+    The key `BESIDE_POSTS` has the requests of other methods to a route that also takes POST requests.
+    """
 
     def values(self, metric: str, label: str) -> set[str]:
         """Return the values that a label has in the series of a metric."""

@@ -10,7 +10,7 @@ from typing import Final, Literal
 
 from agentscaler.api.signals import Override
 from agentscaler.catalog.exporters import EXPORTERS, LABELS_OF_CALLS, PATH_LABELS, Exporter, with_prefixes
-from agentscaler.catalog.inventory import Inventory, Timings
+from agentscaler.catalog.inventory import BESIDE_POSTS, Inventory, Timings
 from agentscaler.catalog.metrics import NEGATED
 from agentscaler.core.model.runs import quick_seconds
 
@@ -132,7 +132,8 @@ class _Mapper:
         self._known = known
         self._histogram = _existing(exporter.histograms, inventory) or exporter.histograms[0]
         timings = inventory.timings.get(self._histogram, {})
-        others = [each for method, each in timings.items() if method.upper() != "POST"]
+        others = [each for method, each in timings.items() if method.upper() not in {"POST", BESIDE_POSTS}]
+        self._return_channels = sum(self._runs(each) for method, each in timings.items() if method == BESIDE_POSTS)
         self._other_runs = sum(map(self._runs, others))
         self._other_seconds = self._seconds(sum(each.total for each in others))
         self._post_runs = sum(self._runs(each) for method, each in timings.items() if method.upper() == "POST")
@@ -217,7 +218,7 @@ class _Mapper:
         plain = self._exporter.plain_histogram
         highest = self._highest_seconds(self._histogram)
         is_too_low = self._target_seconds is not None and highest < self._target_seconds
-        has_streams = self._run_method != "Any" and self._is_substantial(self._other_runs)
+        has_streams = self._run_method != "Any" and self._is_substantial(self._other_runs + self._return_channels)
         # The plain histogram cannot leave out the long requests that are no runs.
         return plain if is_too_low and self._highest_seconds(plain) > highest and not has_streams else self._histogram
 

@@ -68,9 +68,11 @@ def of_exporters(d: Dialect, exporters: Iterable[Exporter]) -> list[Item]:
 def of_timings(d: Dialect, metric: Metric, method_label: str, quick_bound: float) -> list[Item]:
     """Build the rows for the durations of each method in a histogram.
 
+    The other methods of a route that also takes POST requests have one common result, without a method.
+
     Args:
         d: The dialect.
-        metric: The histogram.
+        metric: The histogram. If it has a label for the route, that is the label of its only matcher.
         method_label: Its label for the method.
         quick_bound: The limit of quick requests, in the histogram's unit.
     """
@@ -81,15 +83,22 @@ def of_timings(d: Dialect, metric: Metric, method_label: str, quick_bound: float
         SUMS: ("_sum", f"histogram_sum({native})"),
         BUCKETS: ("_bucket", f"({count} * histogram_fraction(0, {quick_bound!r}, {native}) >= 0)"),
     }
-    labels = f"{as_label(method_label)},le"
-    return [
-        Item(
-            row(kind, metric.name),
-            _NOTHING,
-            f"topk({MAX_LABEL_SETS}, sum by ({labels})({d.either(d.select(metric, suffix), of_native)}))",
-        )
-        for kind, (suffix, of_native) in parts.items()
-    ]
+    posts = _requests(d, replace(metric, matchers=(*metric.matchers, (method_label, "~post|POST"))))
+    method = as_label(method_label)
+    items: list[Item] = []
+    for kind, (suffix, of_native) in parts.items():
+        series = d.either(d.select(metric, suffix), of_native)
+        by_method = f"sum by ({method},le)({series})"
+        for route_label, _ in metric.matchers:
+            beside_posts = f"(({series} unless on ({method}) {posts}) and on ({as_label(route_label)}) {posts})"
+            by_method = f"sum by ({method},le)({series} unless {beside_posts}) or sum by (le)({beside_posts})"
+        items.append(Item(row(kind, metric.name), _NOTHING, f"topk({MAX_LABEL_SETS}, {by_method})"))
+    return items
+
+
+def _requests(d: Dialect, metric: Metric) -> str:
+    """Return the number of requests in each series of a classic or native histogram."""
+    return d.either(d.select(metric, "_count"), f"histogram_count({d.select(metric)})")
 
 
 def of_overrides(d: Dialect, overrides: Mapping[str, Metric]) -> list[Item]:

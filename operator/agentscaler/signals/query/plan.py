@@ -27,6 +27,8 @@ MAX_QUERIES: Final = 20
 
 The mapping of each recognized exporter adds one.
 """
+MAX_MAPPINGS: Final = 200
+"""Limit on those mappings. The pods choose the prefix of their metrics, so nothing else bounds their number."""
 MAX_QUANTILES: Final = 4
 """Limit on the distinct quantiles of one histogram over one window."""
 USUAL_QUANTILES: Final = (0.99, 0.95, 0.9, 0.5)
@@ -161,10 +163,11 @@ def plan(
     slow = [_query(0, templates.buckets(metrics, dialect, wanted))]
     slow += [_query(0, templates.saturation(metrics, dialect, wanted, window)) for window in _windows(wanted)]
     room = MAX_QUERIES - 1 - len(quick)  # One slot is reserved for the slow queries.
-    # The table of exporters bounds the number of these sets, and their users could not merge them.
+    # The mappings of recognized exporters have slots of their own, because their users could not merge them.
     builtin = {request.overrides for request in requests if request.has_builtin_overrides}
     claims = (claim for claim in _claims(requests, metrics, dialect) if claim[1] not in builtin)
-    granted = {*fair_share(claims, room), *builtin}
+    mappings = ((request.namespace, request.overrides) for request in requests if request.overrides in builtin)
+    granted = {*fair_share(claims, room), *fair_share(mappings, MAX_MAPPINGS)}
     templates_asked = tuple(sorted(claim for claim in granted if isinstance(claim, str)))
     rows = [*_quick(metrics, dialect, wanted), *_slow(metrics, dialect, wanted)] if any(by_overrides) else []
     own: dict[Overrides, Own] = {}

@@ -21,7 +21,10 @@ from tests.support.kube.workloads import STATEFUL_SETS, Pools, built_in
 from tests.support.process.process import allow
 
 STATEFUL_SET = {"kind": "StatefulSet", "name": "web"}
-SHRINKING = {"intervalSeconds": 5, "replicas": {"max": 9, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}}}
+SHRINKING = {
+    "intervalSeconds": 5,
+    "replicas": {"min": 1, "max": 9, "behavior": {"scaleDown": {"stabilizationWindowSeconds": 0}}},
+}
 
 
 def adopt(stage: Stage, reference: dict[str, str], name: str = "one", **spec: Any) -> None:

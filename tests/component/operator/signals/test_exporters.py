@@ -86,12 +86,21 @@ CASES = {
 OVER_GET = {f"{name}-over-get": exporters.over_get(CASES[name].model) for name in ("otel", "flask", "spring")}
 
 
+def return_channel(requests, in_flight):
+    """Quick tools, and a stream on the same route that stays open for the client's session, as in MCP."""
+    calls = [replace(each, seconds=0.05) for each in requests if each.method == "POST"]
+    streams = [replace(each, method="GET", seconds=20.0) for each in calls]
+    return exporters.flask([*calls, *streams], in_flight)
+
+
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
     text: list[str] = []
     for seconds in range(0, 601, SCRAPE_SECONDS):
         completed = [replace(each, count=each.count * (seconds + 100)) for each in TRAFFIC]
-        for name, model in ({name: case.model for name, case in CASES.items()} | OVER_GET).items():
+        for name, model in (
+            {name: case.model for name, case in CASES.items()} | OVER_GET | {"mcp": return_channel}
+        ).items():
             target = {"namespace": "agents", "pod": pod_name(name), "job": "agents", "instance": name}
             text += exporters.lines(model(completed, GAUGE), target, NOW - 600 + seconds)
     prometheus = Prometheus()
@@ -143,6 +152,11 @@ async def test_streams_over_get_are_the_runs_if_post_has_none(url: str, name: st
     # The quick requests that start the streams count, and the probes do not.
     assert [seen.value(S.REQUEST_RATE_60), seen.value(S.IN_FLIGHT)] == pytest.approx([4.0, 9.7], rel=0.01)
     assert seen.problems == ()
+
+
+async def test_a_stream_on_the_route_of_quick_posts_is_no_run(url: str) -> None:
+    (found,) = await recognized(url, "mcp")
+    assert (found.run_method, found.inputs["duration"].matchers) == (None, {"method": "POST"})
 
 
 async def test_a_thousand_objects_need_no_more_queries_than_one_of_each_exporter(url: str) -> None:

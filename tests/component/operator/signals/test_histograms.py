@@ -53,7 +53,13 @@ def saturated(labels: dict[str, str]) -> Stage:
 
 @pytest.mark.parametrize(
     ("quantile", "target", "value"),
-    [(0.95, 10.0, 47.0), (0.95, 30.0, 47.0), (0.95, 60.0, None), (0.6, 5.0, 10.0), (0.6, 30.0, None)],
+    [
+        (0.95, 10.0, 47.0),
+        (0.95, 30.0, (47.0 - 0.1) / 0.9),  # a tenth of the requests are quick, and take at most 1 s
+        (0.95, 60.0, None),
+        (0.6, 5.0, 10.0),
+        (0.6, 30.0, None),
+    ],
 )
 async def test_above_the_highest_bucket_a_latency_is_only_a_lower_bound(
     prometheus: Prometheus, quantile: float, target: float, value: float | None
@@ -108,7 +114,7 @@ async def test_objective_on_a_bucket_bound_is_evaluated_exactly(
     [
         (5.0, None),  # the runs may all have taken 2 s, or 9 s
         (0.5, 1 + 9 * (0.95 - 0.1) / 0.9),  # certainly above the objective
-        (30.0, 1 + 9 * (0.95 - 0.1) / 0.9),  # certainly below the objective
+        (30.0, 1 + 9 * 0.95),  # certainly below the objective, and the requests of up to 1 s are no runs
     ],
 )
 async def test_objective_inside_a_wide_bucket_cannot_be_evaluated(

@@ -17,7 +17,7 @@ from agentscaler.catalog.metrics import counter, gauge, histogram
 from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.model.observation import Health, Observation
 from agentscaler.core.model.observation import SignalName as S
-from agentscaler.signals.evaluation.cross_checks import EARLY_TIMER, JUMPING_COUNTERS, LEAKING_GAUGE
+from agentscaler.signals.evaluation.cross_checks import JUMPING_COUNTERS, LEAKING_GAUGE
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES
 from agentscaler.signals.query.request import Override, SignalRequest
 from harness.prometheus import Prometheus
@@ -139,9 +139,9 @@ def asked(workload: str, **fields: object) -> SignalRequest:
 HONEST = (
     *("restarted", "looping", "recycled"),
     *("steady", "long", "minutes", "starting", "falling", "piling", "hanging", "half-hanging", "rarely-hanging"),
-    *("rarely-used", "quick"),
+    *("rarely-used", "quick", "streaming"),
 )
-IMPOSSIBLE = ("balanced", "uneven", "starved", "alternating", "overloaded", "leaking", "streaming")
+IMPOSSIBLE = ("balanced", "uneven", "starved", "alternating", "overloaded", "leaking")
 POST = ("http_request_method", "POST")
 MAPPED = (Override("duration", histogram(HISTOGRAM, POST)), Override("requests", counter(f"{HISTOGRAM}_count", POST)))
 
@@ -236,16 +236,3 @@ async def test_a_mapped_gauge_is_compared_only_with_mapped_durations(url: str) -
     own_gauge = Override("in_flight", gauge(GAUGE))
     assert cause(await observe_once(url, asked("leaking", overrides=(*MAPPED, own_gauge)), 1560)) == LEAKING_GAUGE
     assert cause(await observe_once(url, asked("leaking", overrides=(own_gauge,)), 1560)) == ""
-
-
-def test_milliseconds_under_an_objective_of_seconds_are_a_lower_bound(seen: Seen) -> None:
-    assert times_of(EARLY_TIMER, seen["streaming"]) == list(TIMES)
-    last = seen["streaming"][SECONDS]
-    assert last.signal(S.IN_FLIGHT).health is Health.PARTIAL
-    assert last.signal(S.LATENCY).health is Health.INVALID
-    assert last.value(S.REQUEST_RATE_60) == pytest.approx(3)
-
-
-@pytest.mark.parametrize("fields", [{"latency_target_seconds": 0.5}, {"gated": True}], ids=str)
-async def test_milliseconds_are_believed_under_a_short_objective_or_with_a_gate(url: str, fields: dict) -> None:
-    assert (await observe_once(url, asked("streaming", **fields), SECONDS)).value(S.IN_FLIGHT) == 0

@@ -112,18 +112,15 @@ async def observe(url: str, wanted: SignalRequest, *times: float) -> tuple[Obser
 
 
 @MAPPINGS
-@pytest.mark.parametrize("workload", ["probed", "released"])
-async def test_pods_are_idle_if_their_exporter_or_their_predecessors_show_it(
-    url: str, workload: str, mapping: dict
-) -> None:
-    seen, runs = await observe(url, asked(workload, mapping))
+async def test_pods_are_idle_if_their_predecessors_show_it(url: str, mapping: dict) -> None:
+    seen, runs = await observe(url, asked("released", mapping))
     assert seen.problems == ()
     assert [seen.value(name) for name in (S.IN_FLIGHT, S.REQUEST_RATE_60, S.LATENCY, S.PODS_REPORTING)] == [0, 0, 0, 1]
-    assert runs == {pod_name(workload): 0}
+    assert runs == {pod_name("released"): 0}
 
 
 @MAPPINGS
-@pytest.mark.parametrize("workload", ["new", "uninstrumented", "half-scraped"])
+@pytest.mark.parametrize("workload", ["new", "probed", "uninstrumented", "half-scraped"])
 async def test_without_evidence_the_load_stays_unknown(url: str, workload: str, mapping: dict) -> None:
     seen, runs = await observe(url, asked(workload, mapping))
     assert [reason for reason, _ in seen.problems] == [Reason.NO_RUNS_YET]

@@ -32,6 +32,8 @@ TEAMS = [f"team-{number}" for number in range(4)]
 START = NOW - 120
 LOAD, ERRORS, AGE = '"inFlightMax"', '"errorRatio:120"', '"oldest"'
 """A row name that identifies each of three queries."""
+WITHOUT_CHECKS = 1
+"""A part that keeps failing is also tried without its cross-checks."""
 
 
 @pytest.fixture(scope="module")
@@ -233,7 +235,7 @@ async def test_lasting_failure_is_reported_and_not_retried(passes):
         [Health.PARTIAL] * bridged + [Health.ERROR] * (5 - bridged)
     )
     assert seen[-1].problems == ((Reason.QUERY_FAILED, "Prometheus server main: HTTP 500."),)
-    assert len(passes.sent(LOAD)) == 1
+    assert len(passes.sent(LOAD)) == 1 + WITHOUT_CHECKS
 
 
 async def test_different_queries_that_fail_in_turn_are_not_a_lasting_failure(passes):
@@ -281,7 +283,7 @@ async def test_oversized_query_is_divided_until_one_namespace_fails_alone(passes
         seen = await passes.next(*everyone)
         values.append([seen[each.uid].value(SignalName.IN_FLIGHT) for each in everyone])
     assert values == [[7, 7, 7, None]] * 3
-    assert (len(passes.sent(LOAD)), len(passes.sent(ERRORS))) == (2, 2), "that namespace has queries of its own"
+    assert (len(passes.sent(LOAD)), len(passes.sent(ERRORS))) == (2 + WITHOUT_CHECKS, 2), "it has its own queries"
     passes.fail(LOAD, times=0)
     passes.clock.seconds += REMEMBERED_SECONDS
     await passes.next(*everyone)
@@ -294,7 +296,7 @@ async def test_refused_query_is_narrowed_down_to_one_of_many_namespaces_in_one_p
     seen = await passes.next(*everyone)
     failed = [each.namespace for each in everyone if seen[each.uid].signal(SignalName.IN_FLIGHT).health is Health.ERROR]
     assert failed == ["team-3"]
-    assert len(passes.sent(LOAD)) == 1 + 2 * PIECES
+    assert len(passes.sent(LOAD)) == 1 + 2 * PIECES + 2 * WITHOUT_CHECKS, "the form without checks is retried once"
 
 
 @pytest.mark.full
@@ -350,7 +352,8 @@ async def test_query_that_is_refused_for_every_namespace_is_not_searched_in_ever
     for _ in range(3):
         await passes.next(*(request(namespace=team) for team in TEAMS))
         counts.append((len(passes.sent(LOAD)), len(passes.sent(ERRORS))))
-    assert counts == [(1 + len(TEAMS), 1), (1, 1), (1, 1)]
+    forms = 1 + WITHOUT_CHECKS
+    assert counts == [(forms * (1 + len(TEAMS)), 1), (forms, 1), (forms, 1)]
 
 
 @pytest.mark.parametrize("sizes", [[100] * 17, [1] * 600, [1, 5000, 1], [999, 999, 2]])

@@ -82,7 +82,8 @@ def test_every_signal_has_an_expected_value() -> None:
     # test_signals_external covers the external demand, which needs a template. test_signals_frameworks covers cache
     # entries, which only frameworks export.
     of_brokers = {SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING}
-    assert set(EXPECTED) == set(SignalName) - of_brokers - {SignalName.CACHE_ENTRIES} - WITHOUT_GATE
+    of_quick_requests = {SignalName.RUN_SHARE}  # test_quick_requests covers it.
+    assert set(EXPECTED) == set(SignalName) - of_brokers - of_quick_requests - {SignalName.CACHE_ENTRIES} - WITHOUT_GATE
 
 
 @pytest.mark.parametrize("name", EXPECTED, ids=str)

@@ -163,7 +163,8 @@ def test_user_request_is_written_once_and_urgently(order: dict[str, Any]) -> Non
 
 def test_idle_diagnosis_is_replaced_when_traffic_starts() -> None:
     def status(old: Mapping[str, Any] | None, rate: float) -> dict[str, Any]:
-        return build(inputs(old, observe(START, in_flight=0.0, in_flight_max=0.0, request_rate_60=rate)))
+        observation = observe(START, in_flight=0.0, in_flight_max=0.0, request_rate_60=rate)
+        return build(inputs(old, observation, before=ControllerState(SETTINGS, manual_replicas=1, has_seen_run=True)))
 
     idle = status(None, 0.0)
     used = status(idle, 0.1)

@@ -306,3 +306,14 @@ def test_one_namespace_cannot_take_the_quantiles_of_others() -> None:
     rows = {row for query in plan(SERVER, GENERIC, [*greedy, modest]).quick for row in query.rows}
     assert quantile_row(SignalName.QUEUE_WAIT, 0.999, 120) in rows
     assert quantile_row(SignalName.LATE_RATIO, 30.0, 120) in rows
+
+
+def test_a_namespace_with_many_recognized_prefixes_crowds_out_no_other(monkeypatch) -> None:
+    monkeypatch.setattr("agentscaler.signals.query.plan.MAX_MAPPINGS", 3)
+    mappings = [(Override("duration", Metric(f"team{number}_seconds", MetricKind.HISTOGRAM)),) for number in range(6)]
+    requests = [
+        asked(3 * number if number < 5 else 1, overrides=each, has_builtin_overrides=True)  # two namespaces
+        for number, each in enumerate(mappings)
+    ]
+    own = plan(SERVER, PRESETS["generic"].metrics, requests).own
+    assert [own[each].error is None for each in mappings] == [True, True, False, False, False, True]
