@@ -12,7 +12,7 @@ from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.state import ControllerState
-from agentscaler.core.model.target import Target
+from agentscaler.core.model.target import Standby, Target
 from agentscaler.stored import stored_state
 from agentscaler_cli.common.manifest import policy_of
 from tests.support.core.worlds import START, Loop, condition, observe
@@ -222,6 +222,13 @@ class TestGate:
         run(loop, 0.25, NOTHING | {"idle_time": 0.0, "in_flight": 1.0})
         run(loop, 1, requests(0.02, 8.0, idle_time=3.0))
         assert {each.settings.replicas for each in loop.decisions[-5:]} == {1}
+
+    def test_the_quick_requests_of_its_last_pods_do_not_wake_a_sleeping_service(self):
+        loop = adopt(gate={}, minimum=0)
+        run(loop, 1, QUICK)
+        loop.target = replace(loop.target, replicas=0, ready_replicas=0, sized_by_us=True, standby=Standby(True, START))
+        run(loop, 2, NOTHING | {"request_rate_600": 0.1})
+        assert {each.settings.replicas for each in loop.decisions[-8:]} == {0}
 
     def test_open_requests_that_the_gate_does_not_count_keep_the_pods(self):
         loop = adopt(gate={})

@@ -104,7 +104,8 @@ def is_used_without_runs(ctx: DecisionContext) -> bool:
 
     A gate sees every request, so only with a gate can the answer be no.
     """
-    if ctx.state.has_seen_run or sleep.is_idle(ctx):
+    # The rates of a service that sleeps can still show the requests of its last pods.
+    if ctx.state.has_seen_run or sleep.needs_no_pods(ctx):
         return False
     has_uncounted_open_request = ctx.value(SignalName.IDLE_TIME) == 0 and ctx.value(SignalName.IN_FLIGHT) == 0
     return not ctx.policy.has_inbound_gate or has_only_quick_requests(ctx) or has_uncounted_open_request
