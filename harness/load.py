@@ -13,11 +13,12 @@ import sys
 from abc import ABC, abstractmethod
 from dataclasses import asdict, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, get_args
 from urllib.parse import urlencode
 
 from aiohttp import web
 
+from harness.load_clients import Jobs, Shape, by_shape
 from harness.load_generator import Body, Generator, Record, summarize
 from harness.part import Part
 from harness.process import REQUEST_SECONDS, Process, free_port
@@ -165,12 +166,14 @@ def application(generator: Generator) -> web.Application:
     return app
 
 
-async def serve(generator: Generator, host: str, port: int, *, stay: bool) -> None:
+async def serve(generator: Generator, jobs: Jobs, host: str, port: int, *, stay: bool) -> None:
     """Send requests and serve statistics until SIGTERM or SIGINT. Without `stay`, stop after the last response."""
     stop = asyncio.Event()
     for number in (signal.SIGTERM, signal.SIGINT):
         asyncio.get_running_loop().add_signal_handler(number, stop.set)
-    server = web.AppRunner(application(generator), access_log=None)
+    app = application(generator)
+    app.add_routes([jobs.route])
+    server = web.AppRunner(app, access_log=None)
     await server.setup()
     await web.TCPSite(server, host, port).start()
     sending, stopped = asyncio.create_task(generator.run()), asyncio.create_task(stop.wait())
@@ -204,10 +207,14 @@ def main() -> None:
     parser.add_argument("--memory-factor", type=float)
     parser.add_argument("--keys", type=int, default=0, help="size of the key space; 0 lets the agent choose keys")
     parser.add_argument("--keep-connections", action="store_true", help="reuse connections (with --service)")
+    parser.add_argument("--shape", choices=get_args(Shape), default="post", help="how the agent offers its runs")
+    parser.add_argument("--own-host", default="127.0.0.1", help="address to which agents post the results of jobs")
     parser.add_argument("--port", type=int, help="port of /load, /stats and /records (default: a free one)")
     parser.add_argument("--stay", action="store_true", help="keep serving statistics until SIGTERM")
     args = parser.parse_args()
     query = urlencode({"namespace": args.namespace, "name": args.name})
+    port = args.port or free_port()
+    jobs = Jobs(f"http://{args.own_host}:{port}")
 
     async def run() -> Generator:
         generator = Generator(
@@ -219,8 +226,9 @@ def main() -> None:
             seed=args.seed,
             body=Body(args.memory_factor, args.keys),
             keep_connections=args.keep_connections,
+            client=by_shape(jobs)[args.shape],
         )
-        await serve(generator, args.host, args.port or free_port(), stay=args.stay)
+        await serve(generator, jobs, args.host, port, stay=args.stay)
         return generator
 
     generator = asyncio.run(run())

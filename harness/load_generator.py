@@ -1,7 +1,6 @@
 """An open-loop Poisson request generator and its statistics."""
 
 import asyncio
-import json
 import math
 import random
 import time
@@ -9,21 +8,21 @@ from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import asdict, dataclass
 from itertools import accumulate
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 import aiohttp
+
+from harness.load_clients import Client, Outcome, Status, post
 
 MAX_RATE_PER_SECOND = 200.0
 MAX_OUTSTANDING = 2_000
 MAX_KEYS = 100_000
 ENDPOINT_REFRESH_SECONDS = 0.5
-QUEUE_WAIT_HEADER = "X-Queue-Wait-Seconds"
 SERVICE = "service"  # the pod name in records of requests that a Service routed
 _SERVICE_RETRY_SECONDS = 0.3
 _CONNECT_ATTEMPTS, _SERVICE_ATTEMPTS = 3, 30  # a Service can briefly have no ready pod, and DNS can be slow
 _LATENCY_STATUSES = ("ok", "timeout")
 
-Status = Literal["ok", "error", "rejected", "lost", "timeout"]
 STATUSES: tuple[Status, ...] = ("ok", "error", "rejected", "lost", "timeout")
 
 
@@ -56,7 +55,7 @@ class Body:
 
 
 class Generator:
-    """Sends `POST /run` at random times, and routes as a Kubernetes Service does.
+    """Starts runs at random times, and routes as a Kubernetes Service does.
 
     Each new connection goes to a random ready pod, regardless of its load. If the pod refuses the connection, the
     request goes to another pod. Nothing else is retried.
@@ -71,6 +70,7 @@ class Generator:
         body: See `set_body`.
         keep_connections: Whether connections are reused. It needs `service_url`. A request on a stale connection is
             lost, unless the server announces that it closes the connection.
+        client: Makes one run.
 
     Raises:
         ValueError: `keep_connections` is set without `service_url`.
@@ -87,6 +87,7 @@ class Generator:
         seed: int = 0,
         body: Body = Body(),
         keep_connections: bool = False,
+        client: Client = post,
     ) -> None:
         if keep_connections and service_url is None:
             # The pod would be picked for each request, which would hide that keep-alive clients stay with their pod.
@@ -98,6 +99,7 @@ class Generator:
         self._max_duration_seconds = max_duration_seconds
         self._timeout_seconds = timeout_seconds
         self._keep_connections = keep_connections
+        self._client = client
         # Separate random streams, so that routing and keys do not affect the arrival times.
         self._arrivals, self._routing, self._keys = (
             random.Random(f"{seed} {use}") for use in ("arrivals", "routing", "keys")
@@ -132,7 +134,7 @@ class Generator:
     async def run(self) -> None:
         """Send requests until the duration is over, then wait for the responses."""
         connector = aiohttp.TCPConnector(limit=0, force_close=not self._keep_connections)
-        timeout = aiohttp.ClientTimeout(total=self._timeout_seconds)
+        timeout = aiohttp.ClientTimeout()  # none, because a run can outlast its request and has its own
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session, asyncio.TaskGroup() as tasks:
             await self._refresh(session)
             refresher = tasks.create_task(self._refresh_forever(session))
@@ -175,7 +177,7 @@ class Generator:
                 if candidate is None:
                     break
                 try:
-                    status, queue_wait = await _post(session, self._endpoints[candidate], body)
+                    status, queue_wait = await self._attempt(session, self._endpoints[candidate], body)
                 except aiohttp.ClientConnectorError:
                     await asyncio.sleep(_SERVICE_RETRY_SECONDS if candidate == SERVICE else 0)
                     refused |= {candidate} - {SERVICE}
@@ -186,6 +188,17 @@ class Generator:
             self._in_flight -= 1
         now = time.time()
         self.records.append(Record(sent_at, now, status, now - sent_at, pod, queue_wait))
+
+    async def _attempt(self, session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> Outcome:
+        try:
+            async with asyncio.timeout(self._timeout_seconds):
+                return await self._client(session, url, body)
+        except aiohttp.ClientConnectorError:
+            raise
+        except TimeoutError:
+            return "timeout", None
+        except (aiohttp.ClientError, ConnectionError):
+            return "lost", None
 
     def _pick(self, refused: Iterable[str]) -> str | None:
         names = sorted(self._endpoints.keys() - set(refused))
@@ -215,23 +228,6 @@ class Generator:
                 self._endpoints = {entry["pod"]: entry["url"] for entry in await response.json()}
         except (aiohttp.ClientError, TimeoutError):
             return  # keep the last known endpoints
-
-
-async def _post(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> tuple[Status, float | None]:
-    try:
-        async with session.post(f"{url}/run", data=json.dumps(body), headers={"Content-Type": "application/json"}) as r:
-            await r.read()
-            wait = r.headers.get(QUEUE_WAIT_HEADER)
-            queue_wait = None if wait is None else float(wait)
-            if r.ok:
-                return "ok", queue_wait
-            return ("rejected" if r.status == 503 and "Retry-After" in r.headers else "error"), queue_wait
-    except aiohttp.ClientConnectorError:
-        raise
-    except TimeoutError:
-        return "timeout", None
-    except (aiohttp.ClientError, ConnectionError):
-        return "lost", None
 
 
 @dataclass(frozen=True)

@@ -5,6 +5,7 @@
 `POST /complete {"seconds": s}` responds after s seconds. So does `POST /v1/complete`.
 
 `POST /v1/chat/completions` implements OpenAI's API, with or without streaming, and responds after `--answer-seconds`.
+A stream then pauses for `--token-seconds` after each event.
 
 `POST /v1/embeddings` responds after a twentieth of that time.
 
@@ -96,9 +97,12 @@ class TokenBucket:
 class Upstream:
     """The provider's state and its HTTP handlers."""
 
-    def __init__(self, time_scale: float, seed: int | None = None, answer_seconds: float = 1.0) -> None:
+    def __init__(
+        self, time_scale: float, seed: int | None = None, answer_seconds: float = 1.0, token_seconds: float = 0.0
+    ) -> None:
         self._fail_seconds = FAIL_SECONDS * time_scale
         self._answer_seconds = answer_seconds * time_scale
+        self._token_seconds = token_seconds * time_scale
         self._seed = seed
         self._in_flight = 0
         self._begin()
@@ -147,6 +151,8 @@ class Upstream:
         await response.prepare(request)
         for event in chat.chunks(document):
             await response.write(event.encode())
+            if self._token_seconds:
+                await asyncio.sleep(self._token_seconds)
         return response
 
     async def embeddings(self, request: web.Request) -> web.Response:
@@ -249,8 +255,9 @@ def main() -> None:
     parser.add_argument("--time-scale", type=float, default=0.05, help="factor on the provider's own delays")
     parser.add_argument("--seed", type=int)
     parser.add_argument("--answer-seconds", type=float, default=1.0, help="chat completion time before scaling")
+    parser.add_argument("--token-seconds", type=float, default=0.0, help="pause in a stream before scaling")
     arguments = parser.parse_args()
-    upstream = Upstream(arguments.time_scale, arguments.seed, arguments.answer_seconds)
+    upstream = Upstream(arguments.time_scale, arguments.seed, arguments.answer_seconds, arguments.token_seconds)
     asyncio.run(serve(arguments.host, arguments.port, upstream))
 
 

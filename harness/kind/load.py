@@ -12,6 +12,7 @@ from harness.process import wait_until
 
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
+    from harness.load_clients import Shape
 
 START_SECONDS = 180.0
 
@@ -30,6 +31,7 @@ class PodLoad(LoadHandle):
         memory_factor: See ``set_body``.
         keys: See ``set_body``.
         keep_connections: See ``load_generator.Generator``.
+        shape: How the agent offers its runs.
         name: Name of the pod, for a namespace with several loads.
     """
 
@@ -46,6 +48,7 @@ class PodLoad(LoadHandle):
         memory_factor: float | None = None,
         keys: int = 0,
         keep_connections: bool = False,
+        shape: Shape = "post",
         name: str = "load",
     ) -> None:
         self._cluster = cluster
@@ -55,6 +58,7 @@ class PodLoad(LoadHandle):
             *(f"--service=http://{service}", "--host=0.0.0.0", f"--port={PORT}", "--stay"),
             *(f"--rate={rate_per_second:g}", f"--duration-seconds={max_duration_seconds:g}"),
             *(f"--timeout-seconds={timeout_seconds:g}", f"--seed={seed}", f"--keys={keys}"),
+            *(f"--shape={shape}", "--own-host=$(POD_IP)"),
             *([] if memory_factor is None else [f"--memory-factor={memory_factor:g}"]),
             *(["--keep-connections"] if keep_connections else []),
         ]
@@ -63,6 +67,7 @@ class PodLoad(LoadHandle):
             "image": AGENT,
             "command": ["python", "-m", "harness.load"],
             "args": arguments,
+            "env": [{"name": "POD_IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}}],
             "readinessProbe": {"httpGet": {"path": "/stats", "port": PORT}, "periodSeconds": 1, "timeoutSeconds": 5},
             "resources": {"requests": {"cpu": "20m", "memory": "64Mi"}, "limits": {"memory": "256Mi"}},
             "securityContext": HARDENED,

@@ -77,12 +77,13 @@ def service(name: str, selector: dict[str, str] | None = None) -> dict[str, Any]
     }
 
 
-def upstream(time_scale: float = 0.1, answer_seconds: float = 1.0) -> list[dict[str, Any]]:
+def upstream(time_scale: float = 0.1, answer_seconds: float = 1.0, token_seconds: float = 0.0) -> list[dict[str, Any]]:
     """Return a Deployment with one pod and a Service for the mock model provider.
 
     Args:
         time_scale: Factor on the provider's own delays.
         answer_seconds: Duration of a chat completion.
+        token_seconds: An additional pause after each of the ten events of a streamed chat completion.
     """
     labels = {"app": UPSTREAM}
     container = {
@@ -92,6 +93,7 @@ def upstream(time_scale: float = 0.1, answer_seconds: float = 1.0) -> list[dict[
         "args": [
             *("--host=0.0.0.0", f"--port={PORT}", f"--time-scale={time_scale:g}"),
             f"--answer-seconds={answer_seconds / time_scale:g}",
+            f"--token-seconds={token_seconds / time_scale:g}",
         ],
         "ports": [{"name": "provider", "containerPort": PORT}],
         "readinessProbe": {"httpGet": {"path": "/mode", "port": "provider"}, "periodSeconds": 1, "timeoutSeconds": 5},

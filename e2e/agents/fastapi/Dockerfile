@@ -7,7 +7,7 @@ ENV PATH=/opt/agent/bin:$PATH PYTHONUNBUFFERED=1
 COPY e2e/agents/fastapi/requirements.lock /
 RUN pip install --quiet --disable-pip-version-check --no-cache-dir --no-deps --require-hashes --only-binary :all: -r /requirements.lock
 WORKDIR /agent
-COPY e2e/agents/fastapi/agent.py e2e/agents/fastapi/instrumented.py e2e/agents/fastapi/support.py ./
+COPY e2e/agents/fastapi/*.py ./
 USER 65532:65532
 EXPOSE 8000
 CMD ["uvicorn", "agent:app", "--host=0.0.0.0", "--port=8000"]

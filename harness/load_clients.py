@@ -1,0 +1,116 @@
+"""The clients of the load generator. Each makes one run in the shape in which an agent offers it.
+
+`post` calls the usual agents. The others call `e2e/agents/fastapi/shapes.py`, whose runs succeed only with their last
+event, because the status of a stream or of an accepted job says nothing about its end.
+"""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable
+from itertools import count
+from typing import Any, Literal
+
+import aiohttp
+from aiohttp import web
+
+QUEUE_WAIT_HEADER = "X-Queue-Wait-Seconds"
+QUESTION = {"question": "What is the weather in Lisbon?"}
+LAST_EVENT = {"done": True}
+
+Status = Literal["ok", "error", "rejected", "lost", "timeout"]
+Outcome = tuple[Status, float | None]
+"""How a run ended, and the queue wait that the agent reported."""
+Client = Callable[[aiohttp.ClientSession, str, dict[str, Any]], Awaitable[Outcome]]
+"""Takes the session, the agent's base URL and the parameters of the run."""
+Shape = Literal["post", "post-stream", "get-stream", "websocket", "job"]
+
+
+async def post(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> Outcome:
+    """Send `POST /run`, and wait for the whole response."""
+    async with session.post(f"{url}/run", json=body) as response:
+        await response.read()
+        return _outcome(response)
+
+
+async def post_stream(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> Outcome:
+    """Read the events that a POST returns."""
+    async with session.post(f"{url}/stream", json=QUESTION | body) as response:
+        return await _read_events(response)
+
+
+async def get_stream(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> Outcome:
+    """Read the events that a GET returns, as a browser's `EventSource` does."""
+    headers = {"Accept": "text/event-stream"}
+    async with session.get(f"{url}/events", params=QUESTION | body, headers=headers) as response:
+        return await _read_events(response)
+
+
+async def websocket(session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> Outcome:
+    """Open a WebSocket, ask one question, and close it after the reply."""
+    async with session.ws_connect(f"{url}/socket") as socket:
+        await socket.send_json(QUESTION | body)
+        async for message in socket:
+            if message.type is aiohttp.WSMsgType.TEXT and message.json() == LAST_EVENT:
+                return "ok", None
+    return "lost", None
+
+
+class Jobs:
+    """Submits jobs that the agent accepts with 202, and waits until the agent posts their results.
+
+    Polling would not work, because a Service sends each poll to any pod.
+
+    Args:
+        own_url: The URL at which agents reach the server that has `route`.
+    """
+
+    def __init__(self, own_url: str) -> None:
+        self.route = web.post("/results/{job}", self._receive)
+        self._own_url = own_url
+        self._numbers = count()
+        self._waiting: dict[str, asyncio.Event] = {}
+
+    async def submit(self, session: aiohttp.ClientSession, url: str, body: dict[str, Any]) -> Outcome:
+        """Submit a job, and wait for its result. A job that the agent loses ends in the caller's timeout."""
+        job = str(next(self._numbers))
+        finished = self._waiting[job] = asyncio.Event()
+        callback = {"callback_url": f"{self._own_url}/results/{job}"}
+        try:
+            async with session.post(f"{url}/jobs", json=QUESTION | body | callback) as response:
+                await response.read()
+            if response.ok:
+                await finished.wait()
+            return _outcome(response)
+        finally:
+            del self._waiting[job]
+
+    async def _receive(self, request: web.Request) -> web.Response:
+        if finished := self._waiting.get(request.match_info["job"]):
+            finished.set()
+        return web.Response(status=204)
+
+
+def by_shape(jobs: Jobs) -> dict[Shape, Client]:
+    """Return the client of each shape."""
+    return {
+        "post": post,
+        "post-stream": post_stream,
+        "get-stream": get_stream,
+        "websocket": websocket,
+        "job": jobs.submit,
+    }
+
+
+async def _read_events(response: aiohttp.ClientResponse) -> Outcome:
+    text = await response.text()
+    status, queue_wait = _outcome(response)
+    is_cut_off = status == "ok" and not text.endswith(f"data: {json.dumps(LAST_EVENT)}\n\n")
+    return "lost" if is_cut_off else status, queue_wait
+
+
+def _outcome(response: aiohttp.ClientResponse) -> Outcome:
+    wait = response.headers.get(QUEUE_WAIT_HEADER)
+    queue_wait = None if wait is None else float(wait)
+    if response.ok:
+        return "ok", queue_wait
+    return ("rejected" if response.status == 503 and "Retry-After" in response.headers else "error"), queue_wait
