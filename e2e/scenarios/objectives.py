@@ -44,7 +44,17 @@ class Pace:
     spec: dict[str, Any]
 
 
-SHORT = Pace(1.0, 60, 1, {"signals": {"windowSeconds": 60}, "tuning": {"intervalSeconds": 5}})
+SHORT = Pace(
+    run_seconds=1.0,
+    window_seconds=60,
+    pods=1,
+    spec={
+        # With the example's target of 30 s, the half of the requests that takes less than a second would be no runs.
+        "objectives": {"latency": {"targetMilliseconds": 15_000}},
+        "signals": {"windowSeconds": 60},
+        "tuning": {"intervalSeconds": 5},
+    },
+)
 DEFAULT = Pace(10.0, 120, 2, {})
 
 
