@@ -21,7 +21,7 @@ def test_every_action_is_pinned_to_a_commit() -> None:
 def test_every_test_target_runs_in_ci_or_weekly() -> None:
     targets = set(re.findall(r"(?m)^((?:test|e2e)[a-z0-9-]*):", (ROOT / "Makefile").read_text())) - {"test-fast"}
     weekly = yaml.safe_load((WORKFLOWS / "weekly.yaml").read_text())["jobs"]["make"]["strategy"]["matrix"]["include"]
-    in_ci = re.findall(r"(?m)^stage \S+ make (\S+)", (ROOT / ".ci" / "run").read_text())
+    in_ci = re.findall(r"(?m)^ *stage \S+ make (\S+)", (ROOT / ".ci" / "run").read_text())
     assert targets - {*in_ci, *(each["target"].split()[0] for each in weekly)} == set()
 
 
