@@ -23,6 +23,7 @@ UPGRADE := e2e/scenarios/test_upgrade.py
 FAIR := e2e/scenarios/test_fair_queue.py
 OBJECTIVES := e2e/scenarios/test_objectives_defaults.py
 FULL_PODS := e2e/scenarios/test_full_pods_defaults.py
+SHAPES := e2e/scenarios/test_shapes_defaults.py
 TUNING := e2e/scenarios/test_tuning.py
 DRAIN := e2e/scenarios/test_drain.py
 DAY_TWO := e2e/scenarios/test_day_two.py
@@ -36,7 +37,7 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo kind-up kind-down test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-tuning e2e-drain e2e-day-two e2e-tutorials check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-gate-limits bench-traces bench-control bench-live clean
+.PHONY: help linux setup tools demo kind-up kind-down test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-shapes e2e-tuning e2e-drain e2e-day-two e2e-tutorials check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-gate-limits bench-traces bench-control bench-live clean
 
 help: ## Show this list
 	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -108,7 +109,7 @@ search: setup ## Run the property tests of the core with new random examples (EF
 	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/operator/core/test_state.py tests/unit/operator/core/test_external.py tests/unit/operator/core/test_schedules.py
 
 e2e: tools ## Run the scenarios on kind (needs Docker, or root and docker.io; FULL=1 adds e2e-frameworks)
-	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(OBJECTIVES) --ignore=$(FULL_PODS) --ignore=$(TUNING) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
+	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(OBJECTIVES) --ignore=$(FULL_PODS) --ignore=$(SHAPES) --ignore=$(TUNING) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
 
 e2e-frameworks: tools ## Run one agent per framework, and LangGraph, Go and Node.js services, behind the gate on kind
 	$(BIN)/python -m pytest --capture=sys --verbose $(FRAMEWORKS)
@@ -130,6 +131,9 @@ e2e-objectives: tools ## Meet latency, error and memory objectives without a gat
 
 e2e-full-pods: tools ## Scale blocking, threaded and asynchronous services without a gate on kind, with default settings (about 30 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(FULL_PODS)
+
+e2e-shapes: tools ## Scale streams, WebSockets and jobs with and without a gate on kind, with default settings (about 25 minutes)
+	$(BIN)/python -m pytest --capture=sys --verbose -rP $(SHAPES)
 
 e2e-tuning: tools ## Tune the cache for a repeated job, and the breaker in waves of 502s, on kind (about 12 minutes)
 	$(BIN)/python -m pytest --capture=sys --verbose -rP $(TUNING)

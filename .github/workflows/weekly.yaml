@@ -39,6 +39,7 @@ jobs:
           - target: e2e-fair
           - target: e2e-objectives
           - target: e2e-full-pods
+          - target: e2e-shapes
           - target: e2e-drain
           - target: e2e-day-two
           - target: e2e-tutorials

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.scenarios.together import place, together  # noqa: F401 - a fixture
+from e2e.scenarios.together import MEANWHILE, place, together  # noqa: F401 - a fixture
 from harness.kind import artifacts, operator, stages
 from harness.kind.cluster import KindCluster
 from harness.kind.lifecycle import kind_cluster
@@ -44,7 +44,8 @@ def namespace(request: pytest.FixtureRequest, cluster: KindCluster) -> Iterator[
             artifacts.collect(cluster, test, [name, operator.NAMESPACE])
 
 
-def pytest_configure() -> None:
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", f"{MEANWHILE}: is light, and runs during the concurrent scenarios")
     # Run the fixtures' teardown on either signal. A shell starts background jobs with SIGINT ignored.
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, signal.default_int_handler)

@@ -30,6 +30,7 @@ class Sample:
     ready_pods: int
     status: str
     """The reason of the Ready condition."""
+    diagnosis: str
     objectives_met: str
     decision: str
     """The reason and summary of the last decision that changed something."""
@@ -58,15 +59,16 @@ class History:
     samples: list[Sample]
     runs: list[Record]
 
-    def first_scale_in(self) -> float:
+    def first_scale_in(self, since: float = 0.0) -> float:
         """Return the time of the last sample before the pods first fell, or infinity if they never did."""
-        return next((before.at for before, after in pairwise(self.samples) if after.pods < before.pods), math.inf)
+        steps = pairwise(each for each in self.samples if each.at >= since)
+        return next((before.at for before, after in steps if after.pods < before.pods), math.inf)
 
     def periods(self, since: float, seconds: float) -> list[Period]:
         """Divide the time from `since` to the end into equal periods of about this length."""
         count = max(1, round((self.ended - since) / seconds))
         bounds = [since + (self.ended - since) * number / count for number in range(count + 1)]
-        return [self._period(start, end) for start, end in pairwise(bounds)]
+        return [self.period(start, end) for start, end in pairwise(bounds)]
 
     def table(self, row_seconds: float) -> str:
         """Return a row for each period, with the state at its end. The decisions of the period follow its row."""
@@ -75,7 +77,7 @@ class History:
         for period in self.periods(self.began, row_seconds):
             so_far = [each for each in self.samples if each.at - self.began < period.until_seconds]
             last = so_far[-1] if so_far else self.samples[0]
-            state = f"{last.ready_pods:2} of {last.pods:2} pods ready, {last.status}"
+            state = f"{last.ready_pods:2} of {last.pods:2} pods ready, {last.status}, {last.diagnosis}"
             lines.append(f"{period}; {state}, ObjectivesMet {last.objectives_met}")
             for sample in so_far:
                 age_seconds = sample.at - self.began
@@ -84,7 +86,8 @@ class History:
                     lines.append(f"    at {age_seconds:.0f} s, {decision}")
         return "\n".join(lines)
 
-    def _period(self, since: float, until: float) -> Period:
+    def period(self, since: float, until: float) -> Period:
+        """Return the runs that were sent between two times."""
         stats = summarize(self.runs, since=since, until=until)
         failed = stats.finished - stats.counts["ok"]
         return Period(since - self.began, until - self.began, stats.finished, failed, stats.latency_seconds.p95)
@@ -110,6 +113,7 @@ def _sample(cluster: KindCluster, namespace: str, name: str) -> Sample:
         pods=deployment["spec"]["replicas"],
         ready_pods=deployment["status"].get("readyReplicas", 0),
         status=conditions.get("Ready", {}).get("reason", "no status"),
+        diagnosis=status.get("diagnosis", "no diagnosis"),
         objectives_met=conditions.get("ObjectivesMet", {}).get("status", "Unknown"),
         decision=f"{decision['reason']}: {decision['summary']}" if decision else "",
     )

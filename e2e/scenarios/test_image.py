@@ -15,6 +15,8 @@ from harness.kind.stages import say
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
 
+pytestmark = pytest.mark.meanwhile
+
 BUDGET_MEGABYTES = 190
 IMAGES = (f"{OPERATOR}:{VERSION}", AGENT)
 FOREIGN_USER = "1000740000"  # OpenShift assigns each namespace UIDs that no image knows

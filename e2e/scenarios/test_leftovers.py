@@ -18,9 +18,12 @@ from harness.process import Process, wait_until
 
 SECONDS = 120.0
 
-pytestmark = pytest.mark.skipif(
-    os.geteuid() != 0 or shutil.which("dockerd") is None, reason="only root starts an engine, and only with dockerd"
-)
+pytestmark = [
+    pytest.mark.meanwhile,
+    pytest.mark.skipif(
+        os.geteuid() != 0 or shutil.which("dockerd") is None, reason="only root starts an engine, and only with dockerd"
+    ),
+]
 
 
 def mounts() -> set[str]:

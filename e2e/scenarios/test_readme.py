@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
+import pytest
 import yaml
 
 from e2e.scenarios.shell import blocks, gated_manifest
@@ -13,6 +14,8 @@ from harness.administrator import is_true
 
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
+
+pytestmark = pytest.mark.meanwhile
 
 
 def test_readme_manifest_becomes_ready_unchanged(installed: KindCluster, namespace: str) -> None:

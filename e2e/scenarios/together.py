@@ -33,9 +33,12 @@ BUSY_PERCENT, SAMPLE_SECONDS = 75.0, 5.0
 """Above this CPU use, another scenario saves no time and delays pod startups by minutes. The sample is long enough to
 include the pods of the scenario that started last.
 """
+MEANWHILE = "meanwhile"
+"""The marker of a light test that pytest runs while it would otherwise only wait for the concurrent scenarios."""
 _SCENARIO = "side_by_side"
 _LONG = "long"
 _SLOW = "slow"
+_FIRST = "first"
 _AGENTS = "agents"
 
 
@@ -56,9 +59,16 @@ def side_by_side(scenario: Scenario) -> Callable[..., None]:
 
 
 def slow_side_by_side(scenario: Scenario) -> Callable[..., None]:
-    """Like `side_by_side`, for a scenario that starts first and continues during the tests of the operator itself."""
+    """Like `side_by_side`, for a scenario that starts early and continues during the tests of the operator itself."""
     test = long_side_by_side(scenario)
     setattr(test, _SLOW, True)
+    return test
+
+
+def first_side_by_side(scenario: Scenario) -> Callable[..., None]:
+    """Like `side_by_side`, for the longest scenario. It starts before all others, so that it does not end last."""
+    test = long_side_by_side(scenario)
+    setattr(test, _FIRST, True)
     return test
 
 
@@ -152,9 +162,16 @@ def together(request: pytest.FixtureRequest, installed: KindCluster) -> Together
 
 
 def place(item: pytest.Item) -> int:
-    """Return the sort key of a test: release tests, concurrent scenarios, operator tests, then slow scenarios."""
+    """Return the sort key of a test: release tests, concurrent scenarios, operator tests, then slow scenarios.
+
+    The test of the first scenario starts them all. The light tests follow it, while the others are still running.
+    """
+    if item.get_closest_marker(MEANWHILE):
+        return 2
     if not isinstance(item, pytest.Function) or "together" not in item.fixturenames:
         return 0
     if not hasattr(item.function, _SCENARIO):
-        return 2
-    return 3 if hasattr(item.function, _SLOW) else 1
+        return 4
+    if hasattr(item.function, _FIRST):
+        return 1
+    return 5 if hasattr(item.function, _SLOW) else 3

@@ -118,8 +118,7 @@ def hold() -> None:
         print(os.getpid(), file=lock, flush=True)
         try:
             with lifecycle.kind_cluster(NAME, prometheus=False) as cluster:
-                prometheus_operator.install(cluster)
-                _install_chart(cluster)
+                install(cluster)
                 _write_environment(cluster)
                 signal.pause()
         except (RuntimeError, TimeoutError) as error:
@@ -171,8 +170,9 @@ def _start() -> None:
         _fail("The cluster did not start.")
 
 
-def _install_chart(cluster: KindCluster) -> None:
-    """Install the chart with the two values that connect it to Prometheus. All others keep their defaults."""
+def install(cluster: KindCluster) -> None:
+    """Install Prometheus, and the chart with the two values that connect it. All others keep their defaults."""
+    prometheus_operator.install(cluster)
     values = {
         "prometheus": {"main": {"url": prometheus_operator.URL}},
         "agents": {"podMonitor": {"enabled": True, "labels": prometheus_operator.SELECTED_LABELS}},
