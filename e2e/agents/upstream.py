@@ -149,10 +149,12 @@ class Upstream:
             return web.json_response(chat.completion(document))
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
-        for event in chat.chunks(document):
+        began = time.monotonic()
+        for number, event in enumerate(chat.chunks(document), 1):
             await response.write(event.encode())
-            if self._token_seconds:
-                await asyncio.sleep(self._token_seconds)
+            # A pause ends at a fixed time, so that the delays of a busy machine do not add up to a slower model.
+            if (pause_seconds := began + number * self._token_seconds - time.monotonic()) > 0:
+                await asyncio.sleep(pause_seconds)
         return response
 
     async def embeddings(self, request: web.Request) -> web.Response:

@@ -174,8 +174,10 @@ def with_gate(cluster: KindCluster, namespace: str, service: Service, agd: dict[
 def start(cluster: KindCluster, namespace: str, pace: Pace) -> None:
     """Start the pods of all services before any load, because so many starting pods slow down the running ones."""
     # The provider's stream has ten events, and the agent stays until it ends.
-    provider = workload.upstream(answer_seconds=0.1 * RUN_SECONDS, token_seconds=0.09 * RUN_SECONDS)
-    cluster.apply(workload.in_namespace(namespace, *provider))
+    provider, its_service = workload.upstream(answer_seconds=0.1 * RUN_SECONDS, token_seconds=0.09 * RUN_SECONDS)
+    # Every run depends on this pod, so starting pods must not starve it.
+    provider["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "40m"
+    cluster.apply(workload.in_namespace(namespace, provider, its_service))
     for service in pace.services:
         agd = agent_deployment(service, pace)
         deployment, load_balancer = (
