@@ -154,6 +154,7 @@ class Discovery:
         is_doubtful = search.is_provisional or has_other_work or bool(_first_miss(tracked.found_metrics))
         search.is_due |= is_doubtful and now - search.looked_at >= QUIET_PAUSE_SECONDS
         search.is_due |= has_other_work and (search.is_provisional or not search.is_over)
+        search.is_due |= _may_miss_by_other_requests(tracked, seen)
         is_wanted = search.is_due or (not search.is_over and _may_learn_more(tracked, reading))
         search.needs_pods = is_wanted
         return is_wanted and live.pods_known and now - search.looked_at >= search.pause_seconds
@@ -211,6 +212,17 @@ class Discovery:
         is_confirmed = search.is_over and not search.is_provisional
         found = _found(before, check, best, misses, is_certain=is_certain)
         tracked.found_metrics = found and replace(found, confirmed_for=search.fingerprint if is_confirmed else "")
+
+
+def _may_miss_by_other_requests(tracked: TrackedObject, seen: Observation) -> bool:
+    """Return whether the latency exceeds its target in a histogram without labels, which also has the idle streams.
+
+    Those streams are recorded only when they end, which can be long after the runs have confirmed the mapping.
+    """
+    inputs = tracked.found_metrics.inputs if tracked.found_metrics is not None else {}
+    is_unlabeled = {"latency", "duration"} <= inputs.keys() and inputs["latency"].metric != inputs["duration"].metric
+    target_seconds = tracked.request.latency_target_seconds if tracked.request is not None else None
+    return is_unlabeled and (seen.value(SignalName.LATENCY) or 0.0) > (target_seconds or inf)
 
 
 def _best(inventory: Inventory, tracked: TrackedObject, search: _Search) -> Recognition | None:

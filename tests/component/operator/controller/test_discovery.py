@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -217,6 +218,23 @@ async def test_the_runs_are_get_streams_until_post_has_runs_and_then_never_again
     stage.start()
     await stage.until(lambda: stage.metrics().get("confirmedFor", confirmed) != confirmed, "a look at the release")
     assert stage.metrics()["inputs"]["duration"]["matchers"] == {"method": "~post|POST"}
+
+
+async def test_idle_streams_that_end_after_the_confirmation_do_not_stay_in_the_latency(stage: ScrapedStage) -> None:
+    def with_streams(requests, _):
+        streams = [replace(each, method="GET", seconds=50.0, count=each.count / 4) for each in requests[1:]]
+        return exporters.fastapi([*requests, *streams], 0)
+
+    stage.images = {"fastapi": lambda requests, _: exporters.fastapi(requests, 0)}
+    await serve(stage, "fastapi", rate=1)
+    stage.adopt("one", tuning={"replicas": {"max": 1}})
+    await until_confirmed(stage, "prometheus-fastapi-instrumentator")
+    assert stage.metrics()["inputs"]["latency"]["metric"] == "http_request_duration_highr_seconds"
+
+    stage.images = {"fastapi": with_streams}
+    began = stage.now
+    await stage.until(lambda: "highr" not in stage.metrics()["inputs"]["latency"]["metric"], "another histogram")
+    assert stage.now - began < 180, "before a test with more pods"
 
 
 async def test_printed_overrides_can_be_applied_and_one_override_replaces_one_input(stage: ScrapedStage) -> None:
