@@ -24,6 +24,8 @@ _MIN_SLEEP_SECONDS: Final = IDLE_SECONDS / 8
 """The shortest time between two checks for silence. The runtime checks for idle connections as often."""
 _COMPRESSION_RATIO: Final = 3
 """By how much a message is assumed to have shrunk. A compressed question is often as short as a plain heartbeat."""
+_CONTROL_BYTES: Final = 20
+"""A first message of at most this size only sets up the connection, as Socket.IO's upgrade does."""
 
 
 class SocketActivity(MessageActivity):
@@ -106,10 +108,14 @@ class SocketActivity(MessageActivity):
 
     def client_sent(self, size: int, new: bool = True) -> None:
         """Record a message of the client. Unless it is a heartbeat, the agent's next reply may be to this message."""
+        now = self._clock()
+        is_opening = now - self._opened_at < IDLE_SECONDS
+        # A heartbeat comes only after an interval, so a short first message is a question or a login.
+        if is_opening and self.turn is None and size > _CONTROL_BYTES:
+            size = max(size, HEARTBEAT_BYTES + 1)
         if size > HEARTBEAT_BYTES:
             self._on_reply = None
-            now = self._clock()
-            kind = self._kinds.of(self._route, is_opening=now - self._opened_at < IDLE_SECONDS)
+            kind = self._kinds.of(self._route, is_opening=is_opening)
             self.turn = Turn(kind, asked_at=now, acknowledged_at=now)
         super().client_sent(size, new)
 
