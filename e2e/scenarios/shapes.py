@@ -89,7 +89,7 @@ SHORT = Pace(
         Service("websocket", is_gated=False),
     ),
     first_pods=2,
-    max_pods=8,
+    max_pods=12,
     steady_seconds=210,
     notice_seconds=10,
     meet_seconds=300,
@@ -103,7 +103,7 @@ DEFAULT = Pace(
         for is_gated in (False, True)
     ),
     first_pods=3,
-    max_pods=12,
+    max_pods=16,
     steady_seconds=360,
     notice_seconds=60,
     meet_seconds=660,
