@@ -175,7 +175,13 @@ class Progress:
     def new_socket_activity(self, *, is_compressed: bool) -> SocketActivity:
         """Return a tracker for the frames of this request's WebSocket, which knows the earlier turns on its route."""
         work = self._work
-        return SocketActivity(work.clock, work.turn_kinds, route_of(self._path), is_compressed=is_compressed)
+        return SocketActivity(
+            work.clock,
+            work.turn_kinds,
+            route_of(self._path),
+            is_compressed=is_compressed,
+            on_missed_work=work.responded_early if self._is_run else lambda: None,
+        )
 
     def upgraded(self, activity: MessageActivity) -> None:
         """Record that the connection has become a WebSocket or a subscription."""

@@ -36,6 +36,7 @@ class SocketActivity(MessageActivity):
         kinds: What the gate has learned about turns. All connections share it.
         route: The path of the connection, without the IDs in it.
         is_compressed: Whether the client and the agent compress their messages.
+        on_missed_work: Called if a message of the agent shows that it has worked while the connection counted as idle.
 
     Attributes:
         turn: The turn of the client's last message that was not a heartbeat.
@@ -50,6 +51,7 @@ class SocketActivity(MessageActivity):
         route: str = "",
         *,
         is_compressed: bool = False,
+        on_missed_work: Callable[[], None] = lambda: None,
     ) -> None:
         super().__init__(clock)
         ratio = _COMPRESSION_RATIO if is_compressed else 1
@@ -58,6 +60,7 @@ class SocketActivity(MessageActivity):
         self.from_agent = Frames(lambda size, new: self.agent_sent(size * ratio, new))
         self._kinds = kinds or TurnKinds()
         self._route = route
+        self._on_missed_work = on_missed_work
         self._on_reply: Callable[[], None] | None = None
         """Called if the agent replies to the opening message after a silence. None if no such reply is expected."""
 
@@ -121,7 +124,10 @@ class SocketActivity(MessageActivity):
 
     def agent_sent(self, size: int, new: bool = True) -> None:
         """Record a message of the agent."""
+        may_have_worked_unseen = not self.is_active and self._may_be_working()
         super().agent_sent(size, new)
+        if may_have_worked_unseen and self.is_active:
+            self._on_missed_work()
         if self.turn is not None:
             self.turn.agent_sent(size, self._frame_at, is_heartbeat=self.message_at < self._frame_at)
         # The base class resets `asked_at` if the message is a reply, and not only a heartbeat.
@@ -129,3 +135,15 @@ class SocketActivity(MessageActivity):
         if self._on_reply is not None and has_replied:
             self._on_reply()
             self._on_reply = None
+
+    def _may_be_working(self) -> bool:
+        """Return whether the agent may have work for this client that no open turn stands for.
+
+        Sizes and times cannot show all work. The agent may have reported only a first step, or the question may have
+        been as short as a heartbeat. The gate finds that out afterwards, and reports it so that the pods stay.
+        """
+        now = self._clock()
+        turn = self.turn
+        last_question_at = -math.inf if turn is None else turn.asked_at
+        lacks_reply_to_short_message = last_question_at < self.asked_at < now - IDLE_SECONDS
+        return lacks_reply_to_short_message or (turn is not None and turn.may_continue(now))

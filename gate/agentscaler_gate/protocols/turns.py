@@ -104,6 +104,10 @@ class Turn:
         limit_seconds = self.kind.patience_seconds if self.kind.is_opening else _LONGEST_TURN_SECONDS
         return self.answered_at is None and now < self.asked_at + limit_seconds
 
+    def may_continue(self, now: float) -> bool:
+        """Return whether a message of the agent could be a further part of an answer that has begun."""
+        return self.answered_at is not None and now < self.asked_at + _LONGEST_TURN_SECONDS
+
     def agent_sent(self, size: int, now: float, *, is_heartbeat: bool) -> None:
         """Record a message of the agent."""
         if now - self.asked_at < QUICK_SECONDS:

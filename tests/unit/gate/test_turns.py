@@ -181,3 +181,38 @@ def test_a_compressed_question_is_no_heartbeat(is_compressed: bool, runs: list[f
     pod = Pod()
     play(pod.connect(turn(5, 12, question=40), is_compressed=is_compressed))
     assert pod.runs == runs
+
+
+@pytest.mark.parametrize(
+    ("script", "missed"),
+    [
+        ([*turn(5, 1.5), (17, "agent", 200)], 1),
+        ([(5, "client", 30), (25, "agent", 200)], 1),
+        ([(5, "client", 30), *((25 + each, "agent", 10) for each in range(5))], 1),
+        (turn(5, 12), 0),
+        ([(5, "client", 200), (50, "agent", 200)], 0),
+        ([*turn(5, 12), *turn(30, 12)], 0),
+        ([*LOGIN, (100, "agent", 200)], 0),
+        ([*turn(5, 12), (40, "agent", 1), (40.1, "client", 1)], 0),
+        ([(5, "client", 15), (5.1, "agent", 15), (20, "agent", 200)], 0),
+    ],
+    ids=[
+        "step and answer",
+        "short question",
+        "short question and tokens",
+        "one answer",
+        "late reply",
+        "two turns",
+        "notification",
+        "heartbeat after an answer",
+        "heartbeat and notification",
+    ],
+)
+def test_work_that_was_not_counted_is_reported_afterwards(script: Script, missed: int) -> None:
+    times = [0.0]
+    reports: list[float] = []
+    activity = SocketActivity(lambda: times[-1], on_missed_work=lambda: reports.append(times[-1]))
+    for at, sender, size in script:
+        times.append(at)
+        getattr(activity, f"from_{sender}").feed(frame(size))
+    assert len(reports) == missed
