@@ -158,7 +158,7 @@ def remedy(service: Service, message: str) -> dict[str, Any]:
     spec: dict[str, Any] = {"gate": SMALL_GATE}
     if service.shape == "job" and "providers" in message:
         spec["gate"] = {"providers": ["openai"], **SMALL_GATE}
-    if service.shape == "job" and "workers.initial" in message:
+    if "workers.initial" in message:
         spec["tuning"] = {"workers": {"initial": THREADS}}
     return spec
 

@@ -14,16 +14,18 @@ from typing import NamedTuple
 from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.demand import seen_work
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.runs import TARGET_FACTOR
 from agentscaler.core.model.wording import rounded
 
 UNSEEN_WORK = "Objectives cannot be judged."
 """The start of the line, by which the command line tells it from the lines about single objectives."""
+_ADVISED_FACTOR = 10
+"""The advised latency target of a quick service, in request durations. The limit of 30 would leave no margin."""
 _COUNT_CALLS = "set spec.gate.providers, and set spec.tuning.workers.initial to the runs that a pod executes at once"
 """The remedy for work that continues after its response."""
 _EARLY_RESPONSES = (
-    "The agent responds before its work is done, as with status 202, and that work is not counted. To count it by its "
-    f"model calls, {_COUNT_CALLS}. If those requests start no work, leave them out of spec.gate.runs."
+    "The agent responds before its work is done, as with status 202 or a progress message on a WebSocket, and that "
+    f"work is not counted. To count it by its model calls, {_COUNT_CALLS}. If those requests start no work, leave them "
+    "out of spec.gate.runs."
 )
 """The message for a gate that sees early responses, but no model calls."""
 _STOPPED_WITHOUT_GAUGE = (
@@ -40,7 +42,8 @@ _REMEDY_WITH_GATE = (
 )
 """How to make the runs of a service with a gate visible."""
 _REMEDY_WITHOUT_GATE = (
-    f"If the agent streams or uses WebSockets, add spec.gate. If it works after its response, also {_COUNT_CALLS}. "
+    "If the agent streams or uses WebSockets, add spec.gate, and set spec.tuning.workers.initial to the runs that a "
+    "pod executes at once. If it works after its response, also set spec.gate.providers. "
     "Alternatively, time whole runs in the agent, and name those metrics in spec.signals.overrides.requests, "
     "failedRequests, duration and latency."
 )
@@ -71,7 +74,7 @@ def _no_run_seen(ctx: DecisionContext) -> str:
     if seen_work.has_only_quick_requests(ctx):
         cause = (
             f"No run has been seen yet, only requests of less than {rounded(ctx.quick_seconds)} s. If those are the "
-            f"runs, tighten spec.objectives.latency to at most {TARGET_FACTOR} times their duration."
+            f"runs, tighten spec.objectives.latency to about {_ADVISED_FACTOR} times their duration."
         )
     else:
         cause = "No run has been seen yet. That needs no action if the service has had no work."

@@ -107,8 +107,8 @@ class TestBeforeTheFirstRun:
 
     def test_a_tighter_target_makes_the_requests_of_a_quick_service_runs(self):
         loop = adopt()
-        assert "tighten spec.objectives.latency to at most 30 times" in message(run(loop, 10, QUICK))
-        loop.policy = policy(target_seconds=30 * 0.08)
+        assert "tighten spec.objectives.latency to about 10 times" in message(run(loop, 10, QUICK))
+        loop.policy = policy(target_seconds=10 * 0.08)
         assert objectives(run(loop, 10, QUICK))[0] is True
         assert pods(loop) == 1
 

@@ -91,7 +91,7 @@ def run_seconds(ctx: DecisionContext) -> float:
     """
     slow_share = _slow_share(ctx)
     mean_seconds = ctx.amount(SignalName.SERVICE_TIME)
-    return mean_seconds / slow_share if slow_share >= OUTLIER_SHARE else mean_seconds
+    return mean_seconds / slow_share if ctx.state.has_seen_run and slow_share >= OUTLIER_SHARE else mean_seconds
 
 
 def has_only_quick_requests(ctx: DecisionContext) -> bool:
