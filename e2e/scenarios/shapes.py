@@ -75,27 +75,12 @@ class Pace:
     """The time from the doubling until the service must meet its objective again."""
     keep_seconds: int
     """The time for which it must then keep the objective."""
-    spec: dict[str, Any]
 
     @property
     def first_rate_per_second(self) -> float:
         return UTILIZATION * self.first_pods * THREADS / RUN_SECONDS
 
 
-SHORT = Pace(
-    services=(
-        Service("job", is_gated=True),
-        Service("get-stream", is_gated=True),
-        Service("websocket", is_gated=False),
-    ),
-    first_pods=2,
-    max_pods=12,
-    steady_seconds=210,
-    notice_seconds=10,
-    meet_seconds=300,
-    keep_seconds=60,
-    spec={"signals": {"windowSeconds": 60}, "tuning": {"intervalSeconds": 5}},
-)
 DEFAULT = Pace(
     services=tuple(
         Service(shape, is_gated)
@@ -108,7 +93,6 @@ DEFAULT = Pace(
     notice_seconds=60,
     meet_seconds=660,
     keep_seconds=240,
-    spec={},
 )
 
 
@@ -135,12 +119,12 @@ def manifests(service: Service) -> tuple[dict[str, Any], dict[str, Any]]:
     return deployment, load_balancer
 
 
-def agent_deployment(service: Service, pace: Pace) -> dict[str, Any]:
+def agent_deployment(service: Service, max_pods: int, more: dict[str, Any] | None = None) -> dict[str, Any]:
     """Return the README's manifest with stated bounds. Its gate has no providers."""
     spec: dict[str, Any] = {
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": service.name},
         "objectives": {"latency": {"quantile": "0.95", "targetMilliseconds": 1000 * TARGET_SECONDS}},
-        "tuning": {"replicas": {"min": 1, "max": pace.max_pods}},
+        "tuning": {"replicas": {"min": 1, "max": max_pods}},
     }
     if service.is_gated:
         spec["gate"] = {"shareQueue": True, **SMALL_GATE}
@@ -148,7 +132,7 @@ def agent_deployment(service: Service, pace: Pace) -> dict[str, Any]:
         "apiVersion": "agentscaler.dev/v1alpha1",
         "kind": "AgentDeployment",
         "metadata": {"name": service.name},
-        "spec": operator.merged(pace.spec, spec),
+        "spec": operator.merged(more or {}, spec),
     }
 
 
@@ -171,30 +155,49 @@ def with_gate(cluster: KindCluster, namespace: str, service: Service, agd: dict[
     return list(yaml.safe_load_all(agentscaler("inject", *options, text=yaml.safe_dump_all(manifests(service)))))
 
 
-def start(cluster: KindCluster, namespace: str, pace: Pace) -> None:
+def start(cluster: KindCluster, namespace: str, pods: dict[Service, int]) -> None:
     """Start the pods of all services before any load, because so many starting pods slow down the running ones."""
     # The provider's stream has ten events, and the agent stays until it ends.
     provider, its_service = workload.upstream(answer_seconds=0.1 * RUN_SECONDS, token_seconds=0.09 * RUN_SECONDS)
     # Every run depends on this pod, so starting pods must not starve it.
     provider["spec"]["template"]["spec"]["containers"][0]["resources"]["requests"]["cpu"] = "40m"
     cluster.apply(workload.in_namespace(namespace, provider, its_service))
-    for service in pace.services:
-        agd = agent_deployment(service, pace)
+    for service, count in pods.items():
+        agd = agent_deployment(service, count)
         deployment, load_balancer = (
             with_gate(cluster, namespace, service, agd) if service.is_gated else manifests(service)
         )
-        deployment["spec"]["replicas"] = pace.first_pods
+        deployment["spec"]["replicas"] = count
         cluster.apply(workload.in_namespace(namespace, deployment, load_balancer))
-    for service in pace.services:
-        wait_pods(cluster, namespace, f"app={service.name}", pace.first_pods)
+    for service, count in pods.items():
+        wait_pods(cluster, namespace, f"app={service.name}", count)
+
+
+def clients(cluster: KindCluster, namespace: str, service: Service, rate_per_second: float) -> PodLoad:
+    """Return the clients that use a service in its shape."""
+    return PodLoad(
+        cluster,
+        namespace,
+        service.name,
+        rate_per_second=rate_per_second,
+        max_duration_seconds=3600,
+        timeout_seconds=TIMEOUT_SECONDS,
+        shape=service.shape,
+        name=f"clients-of-{service.name}",
+    )
+
+
+def is_shown_as_not_visible(cluster: KindCluster, namespace: str, service: Service) -> bool:
+    """Return whether `kubectl get agd` says that the operator cannot see the work."""
+    return NOT_VISIBLE in cluster.kubectl("get", f"--namespace={namespace}", "agd", service.name).stdout.split()
 
 
 def follow_advice(cluster: KindCluster, namespace: str, service: Service, pace: Pace) -> str:
     """If the operator says that it cannot see the work, take the steps of the gate's tutorial. Return its message."""
-    if NOT_VISIBLE not in cluster.kubectl("get", f"--namespace={namespace}", "agd", service.name).stdout.split():
+    if not is_shown_as_not_visible(cluster, namespace, service):
         return ""
     message: str = condition(cluster, namespace, service.name, "ObjectivesMet")["message"]
-    agd = agent_deployment(service, pace)
+    agd = agent_deployment(service, pace.max_pods)
     agd["spec"] = operator.merged(agd["spec"], remedy(service, message))
     where = (f"--namespace={namespace}", f"--kubeconfig={cluster.kubeconfig}")
     agentscaler("handover", f"--deployment={service.name}", *where)
@@ -204,18 +207,9 @@ def follow_advice(cluster: KindCluster, namespace: str, service: Service, pace: 
 
 def adopt_and_double(cluster: KindCluster, namespace: str, service: Service, pace: Pace) -> Outcome:
     """Start the clients of a service, let the operator adopt it, double the load, and record what happens."""
-    load = PodLoad(
-        cluster,
-        namespace,
-        service.name,
-        rate_per_second=pace.first_rate_per_second,
-        max_duration_seconds=3600,
-        timeout_seconds=TIMEOUT_SECONDS,
-        shape=service.shape,
-        name=f"clients-of-{service.name}",
-    )
+    load = clients(cluster, namespace, service, pace.first_rate_per_second)
     with load:
-        cluster.apply(workload.in_namespace(namespace, agent_deployment(service, pace)))
+        cluster.apply(workload.in_namespace(namespace, agent_deployment(service, pace.max_pods)))
         began = time.time()
         samples = history.follow(cluster, namespace, service.name, until=began + pace.steady_seconds)
 
@@ -283,7 +277,7 @@ def play(cluster: KindCluster, namespace: str, pace: Pace) -> None:
             # With the timeline, because pytest attributes the output of concurrent scenarios to any of them.
             raise AssertionError("\n".join([f"{service.name}:", *found, timeline]))
 
-    start(cluster, namespace, pace)
+    start(cluster, namespace, dict.fromkeys(pace.services, pace.first_pods))
     with ThreadPoolExecutor(len(pace.services)) as pool:
         futures = [pool.submit(run, service) for service in pace.services]
     if errors := [error for each in futures if (error := each.exception())]:

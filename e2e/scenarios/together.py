@@ -66,7 +66,7 @@ def slow_side_by_side(scenario: Scenario) -> Callable[..., None]:
 
 
 def first_side_by_side(scenario: Scenario) -> Callable[..., None]:
-    """Like `side_by_side`, for the longest scenario. It starts before all others, so that it does not end last."""
+    """Like `side_by_side`, for the scenario that starts first. The light tests wait only for its result."""
     test = long_side_by_side(scenario)
     setattr(test, _FIRST, True)
     return test
