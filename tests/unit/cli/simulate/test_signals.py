@@ -22,6 +22,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.simulator]
 
 NOT_SIMULATED = {
     SignalName.LATENCY: "no objective of the simulated service is about it",
+    SignalName.RUN_SHARE: "every simulated request is a run",
+    SignalName.EARLY_RESPONSE_RATE: "all work is done within requests",
+    SignalName.PROVIDER_CALL_RATE: "it only shows that the work after early responses is counted",
     SignalName.EXTERNAL_DEMAND: "all work comes as requests",
     SignalName.EXTERNAL_RUNNING: "all work comes as requests",
     SignalName.BACKGROUND_RUNS: "all work is done within requests",
