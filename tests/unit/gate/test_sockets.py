@@ -10,15 +10,7 @@ import pytest
 from agentscaler_gate.protocols.frames import Frames
 from agentscaler_gate.protocols.socket_activity import IDLE_SECONDS, REPLY_SECONDS, SocketActivity
 from tests.support.core.queue_world import now, play
-
-TEXT, PING = 0x81, 0x89
-
-
-def frame(size: int, kind: int = TEXT, *, masked: bool = False) -> bytes:
-    length, extended = (
-        (size, b"") if size < 126 else (126, size.to_bytes(2)) if size < 2**16 else (127, size.to_bytes(8))
-    )
-    return bytes([kind, length | 0x80 * masked]) + extended + b"mask" * masked + b"\x81" * size
+from tests.support.gate.frames import PING, TEXT, frame
 
 
 @pytest.mark.parametrize("seed", range(20))

@@ -12,7 +12,7 @@ from agentscaler_gate.protocols.socket_activity import SocketActivity
 from agentscaler_gate.protocols.turns import TurnKinds
 from agentscaler_runtime import Run, Runtime
 from tests.support.core.queue_world import now, play
-from tests.unit.gate.test_sockets import frame
+from tests.support.gate.frames import frame
 
 Script = list[tuple[float, str, int]]
 """The time, the sender and the size of each message."""
