@@ -20,8 +20,15 @@ UNSEEN_WORK = "Objectives cannot be judged."
 """The start of the line, by which the command line tells it from the lines about single objectives."""
 _ADVISED_FACTOR = 10
 """The advised latency target of a quick service, in request durations. The limit of 30 would leave no margin."""
-_COUNT_CALLS = "set spec.gate.providers, and set spec.tuning.workers.initial to the runs that a pod executes at once"
-"""The remedy for work that continues after its response."""
+_COUNT_CALLS = (
+    "set spec.gate.providers, and set spec.tuning.workers.initial and spec.tuning.workers.max to the runs that a pod "
+    "executes at once"
+)
+"""The remedy for work that continues after its response.
+
+It names the maximum, because the gate does not time the wait of such work inside the agent. A higher concurrency can
+therefore look harmless, and would replace the stated one.
+"""
 _EARLY_RESPONSES = (
     "The agent responds before its work is done, as with status 202 or a progress message on a WebSocket, and that "
     f"work is not counted. To count it by its model calls, {_COUNT_CALLS}. If those requests start no work, leave them "

@@ -256,7 +256,7 @@ class TestEarlyResponses:
     def test_providers_and_initial_workers_scale_the_jobs_both_ways(self):
         loop, remedy = self.held()
         assert "spec.gate.providers" in remedy
-        assert "spec.tuning.workers.initial" in remedy
+        assert "spec.tuning.workers.initial and spec.tuning.workers.max" in remedy
         loop.policy = policy(gate={"providers": ["openai"]})
         counted = self.JOBS | {"provider_call_rate": 1.0}
         assert objectives(run(loop, 5, counted | {"background_runs": 24.0}))[0] is True
