@@ -80,7 +80,7 @@ def _latency(found: Quantile, metric: str, threshold: Decimal) -> Body:
             f"{metric} seems to time only a part of a request. Set objectives.latency for whole requests, or "
             "objectives.queueWait."
         )
-    # The unit need not be the last word, as in django_http_requests_latency_seconds_by_view_method.
+    # The unit can be anywhere in the name, as in django_http_requests_latency_seconds_by_view_method.
     units = [word for word in metric.split("_") if word in _MILLISECONDS_PER_UNIT]
     if not units:
         raise UnsupportedError(f"The name {metric} contains no unit of time. Set objectives.latency yourself.")
