@@ -144,8 +144,6 @@ def remedy(service: Service, message: str) -> dict[str, Any]:
         spec["gate"] = {"providers": ["openai"], **SMALL_GATE}
     if "workers.initial" in message:
         spec["tuning"] = {"workers": {"initial": THREADS}}
-    if "workers.max" in message:
-        spec["tuning"]["workers"]["max"] = THREADS
     return spec
 
 

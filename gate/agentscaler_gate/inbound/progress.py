@@ -180,7 +180,7 @@ class Progress:
             work.turn_kinds,
             route_of(self._path),
             is_compressed=is_compressed,
-            on_missed_work=work.responded_early if self._is_run else lambda: None,
+            on_missed_work=work.missed_work if self._is_run else lambda: None,
         )
 
     def upgraded(self, activity: MessageActivity) -> None:

@@ -8,7 +8,10 @@ Question: how many runs is the agent working on that hold no worker, such as job
 The gate cannot see which run makes a call. A call is *explained* while any run request that reached the agent before
 it is still open. The estimate is the recent peak of the unexplained calls in flight.
 
-Invariant: an agent that works only within its requests reports zero, however many calls a run makes in parallel.
+A WebSocket is an open request even while it counts as idle. If the agent has recently worked behind such a connection,
+open requests therefore explain no call.
+
+Invariant: an agent that works only within its runs reports zero, however many calls a run makes in parallel.
 
 Example: a run starts three calls, and the estimate is 0. The agent responds with 202 while the calls continue, and the
 estimate becomes 3. It returns to 0 when the calls have been over for 15 s.
@@ -27,6 +30,8 @@ from prometheus_client import CollectorRegistry, Gauge
 
 PEAK_SECONDS: Final = 15.0
 """The window of the peak. A run pauses between its calls, so the current number of calls would miss some runs."""
+MISSED_WORK_SECONDS: Final = 600.0
+"""How long all calls count after work behind an idle WebSocket. The operator remembers early responses as long."""
 
 
 class _Sample(NamedTuple):
@@ -57,6 +62,7 @@ class BackgroundRuns:
         """The calls in flight, as an ordered set with the oldest first."""
         self._peaks: deque[_Sample] = deque()
         """Past counts, each higher than all later ones. The first is the maximum of the window."""
+        self._missed_work_at = -math.inf
 
     def export(self, registry: CollectorRegistry) -> None:
         """Export the estimate."""
@@ -73,6 +79,10 @@ class BackgroundRuns:
     def run_ended(self, run: object) -> None:
         """Record the end of a request, which need not have started."""
         self._run_numbers.pop(run, None)
+
+    def missed_work(self) -> None:
+        """Record that the agent has worked for a WebSocket that counted as idle."""
+        self._missed_work_at = self._clock()
 
     @contextmanager
     def call(self) -> Iterator[None]:
@@ -93,9 +103,7 @@ class BackgroundRuns:
         holds 5 and 3. When the 5 leaves the window, the estimate falls to 3.
         """
         now = self._clock()
-        # An active stream is load already, so it explains a call. It explains only one, because it can be the stream of
-        # a session with many jobs.
-        current = max(self._unexplained_calls() - self.active_streams(), 0)
+        current = self._unexplained_calls(now)
         peaks = self._peaks
         while peaks and peaks[-1].calls <= current:
             peaks.pop()
@@ -104,7 +112,15 @@ class BackgroundRuns:
             peaks.popleft()
         return peaks[0].calls
 
-    def _unexplained_calls(self) -> int:
+    def _unexplained_calls(self, now: float) -> int:
+        """Count the calls in flight that may belong to no run."""
+        if now < self._missed_work_at + MISSED_WORK_SECONDS:
+            return len(self._call_numbers)
+        # An active stream is load already, so it explains a call. It explains only one, because it can be the stream of
+        # a session with many jobs.
+        return max(self._calls_before_open_runs() - self.active_streams(), 0)
+
+    def _calls_before_open_runs(self) -> int:
         """Count the calls in flight that are older than every open run request."""
         if not self._running():  # any open run request is then an idle WebSocket, which explains no call
             return len(self._call_numbers)

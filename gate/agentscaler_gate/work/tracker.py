@@ -200,6 +200,11 @@ class Work:
         self._early_responses_total.inc()
         self._background_seen_at = self.clock()
 
+    def missed_work(self) -> None:
+        """Record that the agent has worked for a WebSocket that counted as idle, which is an early response too."""
+        self.responded_early()
+        self.background.missed_work()
+
     def assume(self, job: Hashable, seconds: float = UNSEEN_SECONDS) -> None:
         """Assume that a job continues for some time, or until `finished` is called."""
         self._assumed_until.pop(job, None)  # so that the job becomes the newest entry

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from contextlib import ExitStack
 
-from agentscaler_gate.work.background import PEAK_SECONDS
+from agentscaler_gate.work.background import MISSED_WORK_SECONDS, PEAK_SECONDS
+from tests.support.gate.frames import frame
 from tests.support.gate.work import Pod
 
 
@@ -43,6 +44,22 @@ def test_polls_and_idle_websockets_explain_no_call() -> None:
     pod.open("/socket", run=True)
     with calls(pod, 3):
         assert pod.work.background.estimate() == 3
+
+
+def test_open_websockets_explain_no_call_after_a_pause_within_an_answer() -> None:
+    pod = Pod()
+    pod.running = 1
+    socket = pod.open("/socket", run=True).new_socket_activity(is_compressed=False)
+    for at, frames in ((5, socket.from_client), (6.5, socket.from_agent)):  # a question, and a progress message
+        pod.now = at
+        frames.feed(frame(200))
+    with calls(pod, 3):
+        assert pod.work.background.estimate() == 0
+        pod.now = 20
+        socket.from_agent.feed(frame(200))
+        assert (pod.early, pod.work.background.estimate()) == (1, 3)
+        pod.now += MISSED_WORK_SECONDS
+        assert pod.work.background.estimate() == 0
 
 
 def test_calls_between_two_scrapes_count_until_the_peak_expires() -> None:

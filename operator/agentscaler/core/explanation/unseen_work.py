@@ -20,21 +20,14 @@ UNSEEN_WORK = "Objectives cannot be judged."
 """The start of the line, by which the command line tells it from the lines about single objectives."""
 _ADVISED_FACTOR = 10
 """The advised latency target of a quick service, in request durations. The limit of 30 would leave no margin."""
-_COUNT_CALLS = (
-    "set spec.gate.providers, and set spec.tuning.workers.initial and spec.tuning.workers.max to the runs that a pod "
-    "executes at once"
-)
-"""The remedy for work that continues after its response.
-
-It names the maximum, because the gate does not time the wait of such work inside the agent. A higher concurrency can
-therefore look harmless, and would replace the stated one.
-"""
+_COUNT_CALLS = "set spec.gate.providers, and set spec.tuning.workers.initial to the runs that a pod executes at once"
+"""The remedy for work that continues after its response."""
 _EARLY_RESPONSES = (
     "The agent responds before its work is done, as with status 202 or a progress message on a WebSocket, and that "
     f"work is not counted. To count it by its model calls, {_COUNT_CALLS}. If those requests start no work, leave them "
     "out of spec.gate.runs."
 )
-"""The message for a gate that sees early responses, but no model calls."""
+"""The message for a gate that sees early responses, but lacks the model calls or the capacity of a pod."""
 _STOPPED_WITHOUT_GAUGE = (
     "Runs have abruptly stopped completing. Either the traffic has ended or they hang, so no pod is removed for 15 "
     "minutes. To tell the two apart, name a gauge of the runs in flight in spec.signals.overrides.inFlight, or add "

@@ -70,10 +70,12 @@ def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
 def background_runs_per_pod(ctx: DecisionContext) -> int:
     """Return how many runs that continue after their response one pod is sized for.
 
-    Such a run no longer occupies a worker, so the tuned number of workers says nothing about these runs.
+    Such a run no longer occupies a worker, so the tuned number of workers says nothing about these runs. Neither do
+    run times, which omit its wait inside the agent. If the user has stated no number, open model calls can show one.
     """
     policy = ctx.policy.workers
-    return max(min(policy.initial or DEFAULT_WORKERS, policy.max), 1)
+    assumed_runs = max(DEFAULT_WORKERS, ctx.state.capacity.knee.runs)
+    return max(min(policy.initial or assumed_runs, policy.max), 1)
 
 
 def _workers_in_pods(ctx: DecisionContext, workers: int | None) -> int:

@@ -9,6 +9,7 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health, Observation
+from agentscaler.core.model.open_calls import Knee
 from agentscaler.core.model.policy import JobPolicy, Mode, ReplicaPolicy, RunningJobs, WorkerPolicy
 from agentscaler.core.model.target import Target
 from tests.support.core.queue_worker import FINISHES, SETTLED, SLOTS, run, seen, worker
@@ -43,6 +44,14 @@ def test_calls_alone_scale_both_ways(*, worker_gate: bool) -> None:
 
 def test_full_pod_gets_another_although_it_shows_no_excess() -> None:
     assert Loop(SIZED, Target(1, 1)).tick(background_runs=SLOTS, **NO_RUNS).settings.replicas == 2
+
+
+@pytest.mark.parametrize(("initial", "replicas"), [(None, 2), (10, 5)])
+def test_open_calls_show_the_capacity_unless_the_user_has_stated_it(initial: int | None, replicas: int) -> None:
+    loop = Loop(replace(SIZED, workers=replace(SIZED.workers, initial=initial)), Target(1, 1))
+    loop.tick(background_runs=0, **NO_RUNS)
+    loop.state = replace(loop.state, capacity=replace(loop.state.capacity, knee=Knee(runs=25)))
+    assert loop.tick(background_runs=40, **NO_RUNS).settings.replicas == replicas
 
 
 @pytest.mark.parametrize("stray", [0, 1])

@@ -18,6 +18,7 @@ from agentscaler_cli.common.manifest import policy_of
 from tests.support.core.worlds import START, Loop, condition, observe
 
 FOUND = 6
+BOUNDS = {"min": 1, "max": 20}
 PASS_SECONDS = 15.0
 
 
@@ -246,8 +247,8 @@ class TestEarlyResponses:
 
     JOBS = requests(1.0, 2.0, early_response_rate=0.75, idle_time=0.0)
 
-    def held(self, **signals):
-        loop = adopt(gate={})
+    def held(self, fields=None, **signals):
+        loop = adopt(**fields or {"gate": {}})
         decision = run(loop, 20, self.JOBS | signals)
         assert (pods(loop), decision.diagnosis) == (FOUND, Diagnosis.WORK_NOT_VISIBLE)
         assert objectives(decision) == (None, Reason.WORK_NOT_VISIBLE)
@@ -256,8 +257,8 @@ class TestEarlyResponses:
     def test_providers_and_initial_workers_scale_the_jobs_both_ways(self):
         loop, remedy = self.held()
         assert "spec.gate.providers" in remedy
-        assert "spec.tuning.workers.initial and spec.tuning.workers.max" in remedy
-        loop.policy = policy(gate={"providers": ["openai"]})
+        assert "spec.tuning.workers.initial" in remedy
+        loop.policy = policy(gate={"providers": ["openai"]}, tuning={"replicas": BOUNDS, "workers": {"initial": 4}})
         counted = self.JOBS | {"provider_call_rate": 1.0}
         assert objectives(run(loop, 5, counted | {"background_runs": 24.0}))[0] is True
         assert pods(loop) > FOUND
@@ -266,6 +267,11 @@ class TestEarlyResponses:
 
     def test_providers_that_the_calls_bypass_count_nothing(self):
         self.held(provider_call_rate=0.0, background_runs=0.0)
+
+    def test_calls_remove_no_pod_whose_capacity_is_only_assumed(self):
+        """Six full pods with 2 threads each have 12 calls, which would seem to fit into two pods."""
+        fields = {"gate": {"providers": ["openai"]}, "tuning": {"replicas": BOUNDS}}
+        self.held(fields, provider_call_rate=1.0, background_runs=12.0)
 
     def test_the_pods_can_leave_once_the_requests_are_no_runs(self):
         loop, remedy = self.held()

@@ -6,7 +6,7 @@ complete, so the operator asks for proof instead: it has to see a *run*, a reque
 
 Even after that proof, two signs show work that the load omits:
 
-- A gate counts *early responses*, such as a 202, but none of the model calls of the work that follows them.
+- A gate counts *early responses*, such as a 202, and nothing measures the work that follows them.
 - Runs abruptly stop completing. Without a gauge of the runs in flight, runs that hang look like a quiet night.
 
 Invariant: once a run has been seen, that is never forgotten.
@@ -112,10 +112,15 @@ def is_used_without_runs(ctx: DecisionContext) -> bool:
 
 
 def has_uncounted_jobs(ctx: DecisionContext) -> bool:
-    """Return whether the agent has responded early in the last ten minutes, and nothing counts the work after that."""
+    """Return whether the agent has responded early in the last ten minutes, and the work after that is unknown.
+
+    Model calls show only the work that has started. A full pod with 4 threads has 4 calls, however many jobs wait. The
+    calls therefore tell a full pod from a half-empty one only if the user has stated what a pod executes at once.
+    """
     early_rate = ctx.observation.at_least(SignalName.EARLY_RESPONSE_RATE) or 0.0
     are_calls_counted = bool(ctx.observation.at_least(SignalName.PROVIDER_CALL_RATE)) or background.runs(ctx) > 0
-    is_work_counted = are_calls_counted or ctx.policy.replicas.queue is not None
+    is_capacity_stated = ctx.policy.workers.initial is not None
+    is_work_counted = (are_calls_counted and is_capacity_stated) or ctx.policy.replicas.queue is not None
     return not is_work_counted and early_rate > OUTLIER_SHARE * _request_rate(ctx) * _slow_share(ctx)
 
 
