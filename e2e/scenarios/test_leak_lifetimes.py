@@ -10,6 +10,8 @@ import time
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from e2e.scenarios.steps import other_than_ok, restarts, wait_ready
 from harness.kind import operator, workload
 from harness.kind.load import PodLoad
@@ -17,6 +19,8 @@ from harness.kind.stages import say
 
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster
+
+pytestmark = pytest.mark.timeout(5 * 3600)
 
 LIMIT_BYTES = 128 * 2**20
 LEAK_BYTES_PER_SECOND = LIMIT_BYTES * 0.02 / 60
