@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import os
 import sys
 from contextlib import suppress
 
@@ -17,7 +18,11 @@ async def serve(port: int, settings_directory: str, upstream: str) -> None:
 
         async def run(_: web.Request) -> web.Response:
             try:
-                async with runtime.run(), runtime.provider("upstream").call(), session.get(upstream) as response:
+                async with (
+                    runtime.run(),
+                    runtime.provider("upstream").call(),
+                    session.get(upstream, params={"pid": os.getpid()}) as response,
+                ):
                     return web.Response(text=await response.text())
             except RejectedError as rejection:
                 return web.Response(status=503, text=rejection.reason)
@@ -30,6 +35,7 @@ async def serve(port: int, settings_directory: str, upstream: str) -> None:
         runner = web.AppRunner(application)
         await runner.setup()
         await web.TCPSite(runner, "127.0.0.1", port, reuse_port=True).start()
+        print("listening", flush=True)  # noqa: T201 (the test waits for this line)
         await asyncio.Event().wait()
 
 

@@ -100,7 +100,9 @@ async def main():
         async def work():
             async with runtime.run():
                 print("started", flush=True)
-                await asyncio.sleep(0.5)
+                while runtime.ready:
+                    await asyncio.sleep(0.01)
+                await asyncio.sleep(0.1)  # a drain that ignored this run would end meanwhile
                 print("finished", flush=True)
         task = asyncio.create_task(work())
         await runtime.wait_drained()
@@ -116,7 +118,7 @@ def test_sigterm_drains_a_process() -> None:
             assert process.stdout is not None
             assert process.stdout.readline() == "started\n"
             process.send_signal(signal.SIGTERM)
-            rest, _ = process.communicate(timeout=10)
+            rest, _ = process.communicate(timeout=WAIT_TIMEOUT_SECONDS)
         finally:
             process.kill()
     assert rest == "finished\ndrained, ready: False\n"

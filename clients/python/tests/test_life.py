@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agentscaler_runtime import RejectedError, Runtime
-from clients.python.tests.support import until
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, until
 
 
 async def test_using_a_runtime_that_was_not_entered_raises(tmp_path: Path) -> None:
@@ -67,7 +67,7 @@ async def test_settings_that_failed_to_apply_are_retried(tmp_path: Path, monkeyp
 
         monkeypatch.setattr(runtime.breaker, "retune", fail_once)
         (tmp_path / "tuning.json").write_text('{"generation": 3, "workers": {"maxConcurrent": 3}}')
-        await asyncio.wait_for(failed.wait(), 5)
+        await asyncio.wait_for(failed.wait(), WAIT_TIMEOUT_SECONDS)
         assert runtime.applied_generation == 0
         await until(lambda: runtime.applied_generation == 3, "the second attempt")
         assert runtime.settings.workers.max_concurrent == 3

@@ -3,10 +3,10 @@
 import asyncio
 import json
 import os
-import signal
 import socket
 import sys
-from asyncio.subprocess import Process
+from asyncio.subprocess import PIPE, Process
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -26,19 +26,26 @@ class Upstream:
     """A fake provider that counts the concurrent runs of all processes. Each run is one call that waits for `open`."""
 
     def __init__(self) -> None:
-        self.running = 0
         self.peak = 0
         self.open = asyncio.Event()
         self.seconds = 0.02
+        self.killed_pids: set[int] = set()
+        self._calls_by_pid: Counter[int] = Counter()
 
-    async def answer(self, _: web.Request) -> web.Response:
-        self.running += 1
+    @property
+    def running(self) -> int:
+        """The calls of live processes. Those of a killed one can arrive, and end, after others have replaced them."""
+        return sum(calls for pid, calls in self._calls_by_pid.items() if pid not in self.killed_pids)
+
+    async def answer(self, request: web.Request) -> web.Response:
+        pid = int(request.query["pid"])
+        self._calls_by_pid[pid] += 1
         self.peak = max(self.peak, self.running)
         try:
             await self.open.wait()
             await asyncio.sleep(self.seconds)
         finally:
-            self.running -= 1
+            self._calls_by_pid[pid] -= 1
         return web.Response(text="done")
 
 
@@ -47,7 +54,11 @@ class Pod:
         self.settings, self.port, self.upstream, self._session = directory / "settings", port, upstream, session
         self.processes: list[Process] = []
         self._generation = 0
-        self._upstream_url = ""
+
+    async def kill(self, process: Process) -> None:
+        self.upstream.killed_pids.add(process.pid)
+        process.kill()
+        await process.wait()
 
     def write_settings(self, **settings: dict[str, int]) -> int:
         self._generation += 1
@@ -85,7 +96,7 @@ async def pod(directory: Path, processes: int, **settings: dict[str, int]) -> As
     upstream = Upstream()
     application = web.Application()
     application.add_routes([web.get("/", upstream.answer)])
-    runner = web.AppRunner(application, handler_cancellation=True)  # the calls of a killed process end
+    runner = web.AppRunner(application, handler_cancellation=True)
     await runner.setup()
     await web.TCPSite(runner, "127.0.0.1", 0).start()
     # Connections are not reused, so each request can reach another process.
@@ -107,11 +118,12 @@ async def pod(directory: Path, processes: int, **settings: dict[str, int]) -> As
                 for _ in range(processes):
                     started.processes.append(
                         await asyncio.create_subprocess_exec(
-                            *command, str(started.settings), address, env=environment, cwd=ROOT
+                            *command, str(started.settings), address, env=environment, cwd=ROOT, stdout=PIPE
                         )
                     )
-                await until(lambda: len(list((directory / "shared").glob("gauge_livemin_*"))) == processes, "all began")
-                await _listening(started.port)
+                for process in started.processes:
+                    assert process.stdout is not None
+                    assert await process.stdout.readline() == b"listening\n"
                 await started.until(agent_tuning_applied_generation=generation)
                 yield started
             finally:
@@ -121,18 +133,6 @@ async def pod(directory: Path, processes: int, **settings: dict[str, int]) -> As
                         process.kill()
                     await process.wait()
                 await runner.cleanup()
-
-
-async def _listening(port: int) -> None:
-    for _ in range(int(WAIT_TIMEOUT_SECONDS * 20)):
-        try:
-            _, writer = await asyncio.open_connection("127.0.0.1", port)
-        except OSError:
-            await asyncio.sleep(0.05)
-        else:
-            writer.close()
-            return
-    pytest.fail("no process is listening")
 
 
 async def test_three_processes_share_the_pod_limits_and_report_sums(tmp_path: Path) -> None:
@@ -172,8 +172,7 @@ async def test_surviving_process_takes_over_the_shares_of_killed_ones(tmp_path: 
         lost = [asyncio.create_task(agent.run()) for _ in range(30)]
         await agent.until(agent_inflight_requests=6, agent_queue_depth=24)
         for process in agent.processes[:2]:
-            process.send_signal(signal.SIGKILL)
-            await process.wait()
+            await agent.kill(process)
         await until(
             lambda: len(list((tmp_path / "shared").glob("gauge_livemin_*"))) == 1, "the killed processes are removed"
         )
@@ -201,7 +200,7 @@ async def test_provider_call_limit_is_divided_among_processes(tmp_path: Path) ->
         await agent.until(agent_tuning_applied_generation=agent.write_settings(**settings))
         runs = [asyncio.create_task(agent.run()) for _ in range(60)]
         await agent.until(agent_inflight_requests=60)
-        assert agent.upstream.running == 6
+        await until(lambda: agent.upstream.running >= 6, "the permitted calls arrive")
         agent.upstream.open.set()
         assert await asyncio.gather(*runs) == [200] * 60
         assert agent.upstream.peak == 6
@@ -231,7 +230,7 @@ async def test_memory_of_all_processes_counts_against_the_limit(tmp_path: Path) 
 
     async def begin(*arguments: str) -> tuple[Process, bytes]:
         process = await asyncio.create_subprocess_exec(
-            sys.executable, "-c", LIMITED, *arguments, env=environment, stdout=asyncio.subprocess.PIPE
+            sys.executable, "-c", LIMITED, *arguments, env=environment, stdout=PIPE
         )
         assert process.stdout is not None
         return process, await process.stdout.readline()
