@@ -37,6 +37,18 @@ def seed_cases(count: int) -> list[object]:
     return [pytest.param(each, marks=[pytest.mark.full] * (FULL and each >= first_full)) for each in seeds(count)]
 
 
+def costly_cases(cases: Iterable[object]) -> list[object]:
+    """Return `sampled` as test parameters. Their file needs no marker `varies`, so CI runs each case once."""
+    parameters = []
+    for position, case in enumerate(cases):
+        values = case if isinstance(case, tuple) else (case,)
+        if position % 4 == 0:
+            parameters.append(pytest.param(*values))
+        elif FULL:
+            parameters.append(pytest.param(*values, marks=pytest.mark.full))
+    return parameters
+
+
 def examples(count: int) -> settings:
     """Return the Hypothesis settings for a test of which `FULL=1` tries `count` examples."""
     return settings(max_examples=scaled(count))

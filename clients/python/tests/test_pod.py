@@ -18,6 +18,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from agentscaler_runtime import Runtime
 from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, until
 
+pytestmark = pytest.mark.slow
+
 ROOT = Path(__file__).parents[3]
 MEBIBYTE = 2**20
 

@@ -6,9 +6,11 @@ Only a scrape on the agent's port shows the runs that wait. This model shares no
 from __future__ import annotations
 
 import random
+from bisect import bisect
 from collections import deque
 from dataclasses import dataclass, field
 from math import inf, log
+from operator import attrgetter
 from statistics import fmean
 from typing import NamedTuple
 
@@ -43,7 +45,11 @@ class ThreadPod:
     is_leaving: bool = False
     running: list[Run] = field(default_factory=list)
     waiting: deque[float] = field(default_factory=deque)
-    ended: deque[Run] = field(default_factory=deque)
+    ended: list[Run] = field(default_factory=list)
+    """The runs of the last ten minutes, in the order in which they ended."""
+
+    def ended_after(self, time):
+        return self.ended[bisect(self.ended, time, key=attrgetter("ends")) :]
 
 
 @dataclass
@@ -136,7 +142,7 @@ class Threaded:
         while pod.waiting and self.refuses_runs:
             self.clients.append((pod.waiting.popleft(), inf))
         while pod.ended and pod.ended[0].ends <= self.now - 600:
-            pod.ended.popleft()
+            del pod.ended[0]
 
     def _scrape_seconds(self, pod):
         if self._random.random() < self.lost_scrapes:
@@ -169,11 +175,14 @@ class Threaded:
 
     def _exported(self, answering):
         def durations(window, pods=self._pods):
-            return [run.ends - run.started for pod in pods for run in pod.ended if run.ends > self.now - window]
+            return [run.ends - run.started for pod in pods for run in pod.ended_after(self.now - window)]
 
-        errors = [run.has_error for pod in self._pods for run in pod.ended if run.ends > self.now - 120]
+        def completed(window):
+            return sum(len(pod.ended_after(self.now - window)) for pod in self._pods)
+
+        errors = [run.has_error for pod in self._pods for run in pod.ended_after(self.now - 120)]
         recent, lasting = sorted(durations(120)), durations(600)
-        values = {name: len(durations(window)) / min(window, self.now) for name, window in RATES.items()}
+        values = {name: completed(window) / min(window, self.now) for name, window in RATES.items()}
         values |= {
             S.LATENCY: recent[int(0.95 * len(recent))] if recent else None,
             S.ERROR_RATIO: fmean(errors) if errors else None,

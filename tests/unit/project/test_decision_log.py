@@ -13,7 +13,7 @@ import pytest
 from hack import decision_log
 from tests.support import ROOT
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("decision-log")]  # one worker makes the recording
 
 
 @pytest.fixture(scope="module")

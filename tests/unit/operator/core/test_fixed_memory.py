@@ -34,6 +34,7 @@ def test_condition_is_stable_when_runs_may_exceed_the_objective() -> None:
     assert not service.kills
 
 
+@pytest.mark.full
 def test_a_page_cache_that_fills_the_limit_keeps_its_workers() -> None:
     agent = Agent(memory=lambda pod: min(200 + 2 * len(pod.running) + 0.2 * pod.served, 990))
     figures = Service(agent, SPEC, rate=lambda _: 6).run(5400).figures()

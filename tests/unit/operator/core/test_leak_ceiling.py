@@ -13,7 +13,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal, Sign
 from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import HOUR, Service
 from tests.support.core.leaking import REPLACING, aging, run_with_ceiling
-from tests.support.effort import SEED, seed_cases
+from tests.support.effort import SEED, costly_cases, seed_cases
 
 pytestmark = pytest.mark.slow
 
@@ -53,7 +53,7 @@ def at_plateau() -> Service:
 
 
 @pytest.mark.parametrize("seed", seed_cases(4))
-@pytest.mark.parametrize("mapped", [0, MAPPED_MIB])
+@pytest.mark.parametrize("mapped", costly_cases([0, MAPPED_MIB]))
 def test_broken_pods_are_replaced_and_their_successors_go_before_they_break(mapped: float, seed: int) -> None:
     service = dotnet(mapped=mapped, seed=seed)
     shares = run_with_ceiling(service, FAILS_AFTER_SECONDS, 3 * FAILS_AFTER_SECONDS)
@@ -64,7 +64,7 @@ def test_broken_pods_are_replaced_and_their_successors_go_before_they_break(mapp
     assert message(service).endswith("heap limit of its own. The operator replaces pods before that.")
 
 
-@pytest.mark.parametrize("mapped", [0, MAPPED_MIB])
+@pytest.mark.parametrize("mapped", costly_cases([MAPPED_MIB, 0]))
 def test_without_the_opt_in_the_condition_stays_while_runs_fail(mapped: float) -> None:
     service = dotnet({}, mapped=mapped)
     run_with_ceiling(service, FAILS_AFTER_SECONDS, FAILS_AFTER_SECONDS + HOUR)
@@ -73,6 +73,7 @@ def test_without_the_opt_in_the_condition_stays_while_runs_fail(mapped: float) -
     assert replaced(service) == []
 
 
+@pytest.mark.full
 def test_a_heap_limit_is_recognized_while_the_leak_is_still_displacing_garbage() -> None:
     """As measured with ASP.NET Core on kind: the peaks stay at the limit, and the floor rises until the runs fail."""
     heap_limit = 780

@@ -10,7 +10,7 @@ import pytest
 from agentscaler.api.conditions import ConditionType
 from tests.support.api.resolved import resolved
 from tests.support.core.closed_loop import Agent, Service
-from tests.support.effort import seed_cases
+from tests.support.effort import costly_cases, seed_cases
 from tests.support.frameworks import GUIDED
 
 GATE = {"providers": ["openai"], "cache": {}}
@@ -52,9 +52,10 @@ def outcome(load: Callable[[str, int], Service], framework: str, seed: int) -> d
 
 
 @pytest.mark.slow
+@pytest.mark.xdist_group("presets")  # one worker simulates `generic` for all frameworks
 @pytest.mark.parametrize("seed", seed_cases(2))
 @pytest.mark.parametrize("load", [start_under_load, burst_on_a_small_pool, rare_failures])
-@pytest.mark.parametrize("framework", GUIDED)
+@pytest.mark.parametrize("framework", costly_cases(GUIDED))
 def test_preset_is_not_worse_than_generic(framework: str, load: Callable[[str, int], Service], seed: int) -> None:
     generic = outcome(load, "generic", seed)
     worse = {name: value for name, value in outcome(load, framework, seed).items() if value > generic[name]}

@@ -193,6 +193,7 @@ def test_a_service_without_metrics_does_not_rest():
     assert compared(script)[1] == 0
 
 
+@pytest.mark.slow
 def test_a_leak_in_an_unused_service_is_found():
     decider = RestingDecider()
     found_after = []
