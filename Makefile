@@ -1,4 +1,4 @@
-# Start with `make demo` or `make test`. Each target sets up what it needs.
+# `make help` lists the targets, in the order of this file. Each target sets up what it needs.
 PYTHON ?= python3
 VENV := .venv
 BIN := $(VENV)/bin
@@ -16,17 +16,9 @@ HELM ?= helm
 N ?= 1000
 JSON ?=
 EFFORT ?= 10
-FRAMEWORKS := e2e/scenarios/test_frameworks.py e2e/scenarios/test_framework_limits.py e2e/scenarios/test_unchanged.py
-CAPACITY := e2e/scenarios/test_capacity.py e2e/scenarios/test_open_calls.py
-LEAK := e2e/scenarios/test_leak_lifetimes.py
-UPGRADE := e2e/scenarios/test_upgrade.py
-FAIR := e2e/scenarios/test_fair_queue.py
-OBJECTIVES := e2e/scenarios/test_objectives_defaults.py
-FULL_PODS := e2e/scenarios/test_full_pods_defaults.py
-SHAPES := e2e/scenarios/test_shapes_defaults.py
-TUNING := e2e/scenarios/test_tuning.py
-DRAIN := e2e/scenarios/test_drain.py
-DAY_TWO := e2e/scenarios/test_day_two.py
+CORES := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
+# Component tests mostly wait, so each core can serve several of pytest's workers.
+WORKERS_PER_CORE ?= 3
 
 # The test harness connects over loopback, which an HTTP proxy cannot reach.
 export no_proxy := 127.0.0.1,localhost,$(or $(no_proxy),$(NO_PROXY))
@@ -37,115 +29,23 @@ export PYTHONUTF8 := 1
 export PYTHONDONTWRITEBYTECODE :=
 
 .DEFAULT_GOAL := help
-.PHONY: help linux setup tools demo kind-up kind-down test test-fast test-released test-protocols test-queues test-exporters test-servers test-gitops search e2e e2e-frameworks e2e-upgrade e2e-capacity e2e-leak e2e-fair e2e-objectives e2e-full-pods e2e-shapes e2e-tuning e2e-drain e2e-day-two e2e-tutorials check audit format generate docs docs-serve lock version image dist bench-scale bench-wake bench-gate bench-gate-limits bench-traces bench-control bench-live clean
+.PHONY: demo kind-up test-fast check test help format generate docs docs-serve kind-down setup tools lock audit clean \
+  search test-released test-gitops test-protocols test-queues test-exporters test-servers e2e bench-scale bench-wake \
+  bench-gate bench-gate-limits bench-traces bench-control bench-live version image dist linux
 
-help: ## Show this list
-	@awk -F':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-
-setup: $(READY) ## Create the virtual environment from the lock file
-
-# A lock file is complete. Without --no-deps, pip before 23.3 ignores the pin of a package that is required with an extra.
-INSTALL_LOCKS = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes $(LOCKS:%=-r %)
-
-$(READY): LOCKS := $(DEV_LOCKS)
-$(READY): PROJECTS := . clients/python
-$(DEMO_READY): LOCKS := requirements/operator.lock requirements/build.lock
-$(DEMO_READY): PROJECTS := .
-
-# An existing environment gets the packages that it lacks. If that fails, it is created again.
-$(READY) $(DEMO_READY):
-	@sh harness/machine.sh "$(PYTHON)" setup
-	@$(INSTALL_LOCKS) >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCKS); }
-	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(PROJECTS:%=-e %)
-	@touch $@ $(DEMO_READY)
-
-linux:
-	@sh harness/machine.sh "$(PYTHON)" $(if $(filter test,$(MAKECMDGOALS)),test,run)
-
-tools: linux setup ## Download or compile the programs that the tests need (once; FULL=1 adds the compiled ones)
-	$(BIN)/python -m harness tools $(if $(FULL),--full)
+##@ Start here
 
 # Plots and traces need the simulator's packages.
-demo: linux $(if $(REPORT)$(TRACE),setup,$(DEMO_READY)) ## Run the demo without a cluster (FULL=1 adds a loss of metrics and a scale-in, KEEP=1 leaves it running, OPERATOR=off runs without the operator, REPORT=file.html writes plots, TRACE=file replays a load)
+demo: linux $(if $(REPORT)$(TRACE),setup,$(DEMO_READY)) ## Run the demo, without a cluster
+## FULL=1 adds a loss of metrics and a scale-in. KEEP=1 leaves it running. OPERATOR=off runs no operator.
+## REPORT=file.html writes plots. TRACE=file replays a load.
 	$(BIN)/python -m demo
 
-kind-up: linux $(DEMO_READY) ## Start a kind cluster with Prometheus, the operator and the example images, for the tutorials (needs Docker)
+kind-up: linux $(DEMO_READY) ## Start a kind cluster with Prometheus and the operator, for the tutorials (needs Docker)
 	@$(BIN)/python -m harness.kind.playground up
 
-kind-down: linux $(DEMO_READY) ## Delete the cluster of kind-up
-	@$(BIN)/python -m harness.kind.playground down
-
 test-fast: setup ## Run the tests that need no program, process or compilation
-	$(BIN)/python -m pytest --fast --quiet --numprocesses 3 --dist worksteal
-
-# Without bytecode, each of the six test processes would compile every module. The tests report any error themselves.
-$(VENV)/.collected: $(READY)
-	@$(BIN)/python -m pytest --collect-only >/dev/null 2>&1; touch $@
-
-# The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
-test: linux setup ## Run unit, property and component tests (FULL=1 adds compiled programs, the slowest tests and all seeds; COVERAGE=1 reports coverage; TESTS=paths selects some)
-	@$(MAKE) --no-print-directory --jobs=2 tools $(VENV)/.collected
-	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses 6 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov) $(TESTS)
-
-test-released: setup ## Run the unchanged tests of the last two releases against the Python runtime (needs the Git history)
-	$(BIN)/python -m hack.released_tests
-
-test-protocols: setup ## Test the gate with real agent servers and provider SDKs (installs them once)
-	$(BIN)/python -m pytest --verbose e2e/protocols
-
-test-queues: tools ## Test queue workers with Redis, redis_exporter, Celery and BullMQ (needs redis-server; about 4 minutes)
-	$(BIN)/python -m pytest --verbose e2e/queues
-
-test-exporters: tools ## Recognize real exporters in Python, Node.js, Go and Java services (needs Maven; compiles Prometheus once; about 5 minutes)
-	$(BIN)/python -m pytest --verbose -rP e2e/exporters
-
-test-servers: setup ## Run every query on the oldest and newest Prometheus and on VictoriaMetrics, and test with RabbitMQ (needs victoria-metrics and rabbitmq-server; about 5 minutes)
-	$(BIN)/python -m pytest --verbose e2e/servers
-
-test-gitops: tools ## Test the health checks for Argo CD and Flux (compiles Flux's libraries once)
-	$(BIN)/python -m pytest --verbose e2e/gitops
-
-search: setup ## Run the property tests of the core with new random examples (EFFORT=20 runs 20 times as many)
-	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses 2 --hypothesis-profile=search tests/property tests/unit/operator/core/test_state.py tests/unit/operator/core/test_external.py tests/unit/operator/core/test_schedules.py
-
-e2e: tools ## Run the scenarios on kind (needs Docker, or root and docker.io; FULL=1 adds e2e-frameworks)
-	$(BIN)/python -m pytest --capture=sys --verbose --durations=30 --ignore=$(UPGRADE) $(addprefix --ignore=,$(CAPACITY)) --ignore=$(LEAK) --ignore=$(FAIR) --ignore=$(OBJECTIVES) --ignore=$(FULL_PODS) --ignore=$(SHAPES) --ignore=$(TUNING) --ignore=$(DRAIN) --ignore=$(DAY_TWO) $(if $(FULL),,$(addprefix --ignore=,$(FRAMEWORKS))) e2e/scenarios
-
-e2e-frameworks: tools ## Run one agent per framework, and LangGraph, Go and Node.js services, behind the gate on kind
-	$(BIN)/python -m pytest --capture=sys --verbose $(FRAMEWORKS)
-
-e2e-upgrade: tools ## Upgrade the last release under load on kind, and roll it back (about 8 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(UPGRADE)
-
-e2e-capacity: tools ## Find the capacity of gunicorn and LangGraph services on kind, with default settings (about 35 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose $(CAPACITY)
-
-e2e-leak: tools ## Run a leaking service for three lifetimes of its pods on kind (about 2 hours)
-	$(BIN)/python -m pytest --capture=sys --verbose $(LEAK)
-
-e2e-fair: tools ## Scale out for one client's batch on kind while other users keep their objective (about 4 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(FAIR)
-
-e2e-objectives: tools ## Meet latency, error and memory objectives without a gate on kind, with default settings (about 20 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(OBJECTIVES)
-
-e2e-full-pods: tools ## Scale blocking, threaded and asynchronous services without a gate on kind, with default settings (about 30 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(FULL_PODS)
-
-e2e-shapes: tools ## Scale streams, WebSockets and jobs with and without a gate on kind, with default settings (about 25 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(SHAPES)
-
-e2e-tuning: tools ## Tune the cache for a repeated job, and the breaker in waves of 502s, on kind (about 12 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(TUNING)
-
-e2e-drain: tools ## Drain a node during sleep, a wake and a protected run, on kind with two nodes (about 10 minutes)
-	$(BIN)/python -m pytest --capture=sys --verbose $(DRAIN)
-
-e2e-day-two: tools ## Release, roll back and leave under load on kind, and run beside KEDA (about 10 minutes; compiles KEDA once)
-	$(BIN)/python -m pytest --capture=sys --verbose -rP $(DAY_TWO)
-
-e2e-tutorials: linux setup ## Run the commands of the README and of both tutorials on the cluster of kind-up (about 15 minutes)
-	$(BIN)/python -m pytest --capture=no --verbose e2e/tutorials
+	$(BIN)/python -m pytest --fast --quiet --numprocesses $$(($(CORES) + 1)) --maxprocesses 8 --dist worksteal $(TESTS)
 
 check: setup ## Check lint, types, import layers, generated files and the docs
 	$(BIN)/ruff check
@@ -154,22 +54,29 @@ check: setup ## Check lint, types, import layers, generated files and the docs
 	$(BIN)/lint-imports
 	$(BIN)/python -m hack.generate --check
 
+# Each worker can start a control plane, so their number is limited.
+# The tests start many Go servers. One processor and less frequent garbage collection save a sixth of their CPU time.
+test: linux setup ## Run the unit, property and component tests
+## TESTS=paths selects some. FULL=1 adds compiled programs, the slowest tests and all seeds.
+## COVERAGE=1 reports the line coverage of the test processes, without their child processes.
+	@$(MAKE) --no-print-directory --jobs=2 tools $(VENV)/.collected
+	GOMAXPROCS=1 GOGC=400 $(BIN)/python -m pytest --numprocesses $$(($(WORKERS_PER_CORE) * $(CORES))) --maxprocesses 12 --dist loadgroup --no-loadscope-reorder $(if $(COVERAGE),--cov) $(TESTS)
+
+##@ Develop
+
+help: ## Show this list
+	@awk -F'## ' '\
+	  /^##@ /             { printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5) } \
+	  /^[a-z0-9-]+:.*## / { sub(/:.*/, "", $$1); printf "  make %-18s %s\n", $$1, $$2 } \
+	  /^## /              { printf "%26s%s\n", "", $$2 } \
+	  /^suite\..*## /     { sub(/ .*/, "", $$1); printf "    SUITE=%-15s %s\n", substr($$1, 7), $$2 }' $(MAKEFILE_LIST)
+
 format: setup ## Format the code
 	$(BIN)/ruff check --fix
 	$(BIN)/ruff format
 
-generate: setup ## Write the CRD, the reference pages, the tuning.json schema, the chart values, the dashboard and the version literals
+generate: setup ## Write the CRD, the reference pages and the other generated files
 	$(BIN)/python -m hack.generate
-
-# These tools have environments of their own. Each is named after its lock file.
-$(DOCS_READY) $(AUDIT_READY):
-	$(PYTHON) -m venv --clear $(@D)
-	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements/$(@D:$(VENV)-%=%).lock
-	@touch $@
-
-# One lock file at a time, because they can pin different versions of a package.
-audit: $(AUDIT_READY) ## Look up the packages of requirements/*.lock in PyPI's list of known vulnerabilities
-	@code=0; for lock in requirements/*.lock; do echo $$lock; $(AUDIT_VENV)/bin/pip-audit --strict --disable-pip --require-hashes --requirement $$lock || code=1; done; exit $$code
 
 docs: $(DOCS_READY) ## Build the documentation site in build/site; any warning fails the build
 	$(DOCS_VENV)/bin/python -m hack.site_sources
@@ -178,26 +85,17 @@ docs: $(DOCS_READY) ## Build the documentation site in build/site; any warning f
 docs-serve: docs ## Build the site and serve it at http://127.0.0.1:8000
 	$(DOCS_VENV)/bin/python -m http.server --bind 127.0.0.1 --directory build/site 8000
 
-bench-scale: linux setup ## Measure the operator with N objects on a real control plane (FLEET=busy, idle or asleep instead of mixed, BASELINE=ref adds another commit, JSON=file saves the results)
-	$(BIN)/python -m benchmarks.scale --objects $(N) $(addprefix --fleet=,$(FLEET)) $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
+kind-down: linux $(DEMO_READY) ## Delete the cluster of kind-up
+	@$(BIN)/python -m harness.kind.playground down
 
-bench-wake: tools ## Measure the first response after sleep and the cost of a standby gate, on kind (about 15 minutes)
-	$(BIN)/python -m benchmarks.wake
+setup: $(READY) ## Create the virtual environment from the lock file
 
-bench-gate: linux setup ## Measure the gate's CPU per token and overhead against a direct connection and Go's reverse proxy (BASELINE=ref adds other commits, JSON=file saves the results)
-	$(BIN)/python -m benchmarks.gate $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
+tools: linux setup ## Download or compile the programs that the tests need (once; FULL=1 adds the compiled ones)
+	$(BIN)/python -m harness tools $(if $(FULL),--full)
 
-bench-gate-limits: linux setup ## Measure on kind what the gate's CPU limits do to streams (about 10 minutes)
-	$(BIN)/python -m benchmarks.gate.limits
-
-bench-traces: setup ## Download the public traces (330 MB) and derive the loads of bench-control (MIRROR=url replaces GitHub)
-	$(BIN)/python -m benchmarks.traces $(if $(MIRROR),--mirror $(MIRROR))
-
-bench-control: setup ## Compare scaling quality with other autoscalers on the loads of bench-traces (JSON=file saves the results, FULL=1 runs all variants, SYNTHETIC=1 needs no traces)
-	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full) $(if $(SYNTHETIC),--synthetic)
-
-bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine; BASELINE=ref runs another commit, OUTAGE=1 a provider outage, OVERLOAD=1 agents with a CPU limit and refusals, AGENTS=names only those, SEED=n another load)
-	$(BIN)/python -m benchmarks.live $(if $(OUTAGE),--outage) $(if $(OVERLOAD),--overload) $(if $(AGENTS),--agents $(AGENTS)) $(if $(SEED),--seed $(SEED)) $(if $(BASELINE),--baseline $(BASELINE))
+# One lock file at a time, because they can pin different versions of a package.
+audit: $(AUDIT_READY) ## Look up the packages of requirements/*.lock in PyPI's list of known vulnerabilities
+	@code=0; for lock in requirements/*.lock; do echo $$lock; $(AUDIT_VENV)/bin/pip-audit --strict --disable-pip --require-hashes --requirement $$lock || code=1; done; exit $$code
 
 COMPILE = $(VENV)-lock/bin/pip-compile --quiet --upgrade --generate-hashes --allow-unsafe --strip-extras --no-annotate --no-header \
   --no-emit-index-url --no-emit-trusted-host --no-emit-find-links
@@ -239,6 +137,95 @@ lock: ## Upgrade the dependencies and rewrite the lock files
 	$(COMPILE) -o requirements/newest.lock requirements/newest.in
 	rm -rf $(VENV)-lock
 
+clean: ## Remove the virtual environments, build output and caches
+	rm -rf $(VENV) $(DOCS_VENV) $(AUDIT_VENV) build dist .cache .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache
+
+##@ More tests
+
+search: setup ## Run the property tests of the core with new random examples (EFFORT=20 runs 20 times as many)
+	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses $(CORES) --hypothesis-profile=search tests/property tests/unit/operator/core/test_state.py tests/unit/operator/core/test_external.py tests/unit/operator/core/test_schedules.py
+
+test-released: setup ## Run the unchanged tests of the last two releases against the Python runtime (needs the Git history)
+	$(BIN)/python -m hack.released_tests
+
+test-gitops: tools ## Test the health checks for Argo CD and Flux with a real operator (compiles Flux's libraries once)
+	$(BIN)/python -m pytest --verbose e2e/gitops
+
+test-protocols: setup ## Test the gate with real agent servers and provider SDKs (needs chromium; about 20 minutes)
+	$(BIN)/python -m pytest --verbose e2e/protocols
+
+test-queues: tools ## Scale Celery and BullMQ workers from zero and back (needs redis-server 7 or later; about 4 minutes)
+	$(BIN)/python -m pytest --verbose e2e/queues
+
+test-exporters: tools ## Recognize the real exporters of Python, Node.js, Go and Java services (about 5 minutes)
+## It needs Maven and Java 17, and compiles Prometheus once.
+	$(BIN)/python -m pytest --verbose -rP e2e/exporters
+
+test-servers: setup ## Run every query on two versions of Prometheus and on VictoriaMetrics, and test RabbitMQ (about 5 minutes)
+## It needs the Debian packages victoria-metrics and rabbitmq-server, and compiles Prometheus once.
+	$(BIN)/python -m pytest --verbose e2e/servers
+
+##@ Scenarios on kind
+
+e2e: known-suite linux setup $(if $(filter tutorials,$(SUITE)),,tools) ## Run the scenarios of CI (needs Docker, or root and docker.io; about 25 minutes)
+## FULL=1 adds the suite "frameworks". SUITE=name runs only one of these suites, in about the time shown:
+	$(BIN)/python -m pytest --capture=$(if $(filter tutorials,$(SUITE)),no,sys) --verbose $(if $(SUITE),-rfEP $(suite.$(SUITE)),--durations=30 $(OUTSIDE_SUITES))
+
+scenarios = $(1:%=e2e/scenarios/test_%.py)
+suite.capacity := $(call scenarios,capacity open_calls) ## Find the capacity of gunicorn and LangGraph services (35 minutes)
+suite.day-two := $(call scenarios,day_two) ## Release, roll back and uninstall under load, and run beside KEDA (10 minutes; compiles KEDA once)
+suite.drain := $(call scenarios,drain) ## Drain one of two nodes during sleep, a wake and a protected run (10 minutes)
+suite.fair := $(call scenarios,fair_queue) ## Scale out for one client's batch while other users keep their objective (4 minutes)
+suite.frameworks := $(call scenarios,frameworks framework_limits unchanged) ## Run one agent per framework, and LangGraph, Go and Node.js services (over 30 minutes)
+suite.full-pods := $(call scenarios,full_pods_defaults) ## Scale blocking, threaded and asynchronous services without a gate (30 minutes)
+suite.leak := $(call scenarios,leak_lifetimes) ## Run a leaking service for three lifetimes of its pods (2 hours)
+suite.objectives := $(call scenarios,objectives_defaults) ## Meet latency, error and memory objectives without a gate (20 minutes)
+suite.shapes := $(call scenarios,shapes_defaults) ## Scale streams, WebSockets and jobs with and without a gate (25 minutes)
+suite.tuning := $(call scenarios,tuning) ## Tune the cache for a repeated job, and the breaker in waves of 502s (12 minutes)
+suite.tutorials := e2e/tutorials ## Run the commands of the README and of both tutorials (15 minutes)
+suite.upgrade := $(call scenarios,upgrade) ## Upgrade the last release under load, and roll it back (8 minutes)
+SUITES := $(sort $(patsubst suite.%,%,$(filter suite.%,$(.VARIABLES))))
+IGNORED_SUITES := $(filter-out tutorials $(if $(FULL),frameworks),$(SUITES))
+OUTSIDE_SUITES := $(addprefix --ignore=,$(foreach name,$(IGNORED_SUITES),$(suite.$(name)))) e2e/scenarios
+
+known-suite:
+	$(if $(SUITE),$(if $(suite.$(SUITE)),,$(error There is no suite "$(SUITE)". The suites are: $(SUITES))))
+
+# Each suite had a target of its own. Those names keep working.
+.PHONY: known-suite $(SUITES:%=e2e-%)
+$(SUITES:%=e2e-%): e2e-%:
+	@$(MAKE) --no-print-directory e2e SUITE=$*
+
+##@ Benchmarks
+
+bench-scale: linux setup ## Measure the operator with N objects on a real control plane
+## FLEET=busy, idle or asleep replaces the mixed fleet. BASELINE=ref adds a commit. JSON=file saves the results.
+	$(BIN)/python -m benchmarks.scale --objects $(N) $(addprefix --fleet=,$(FLEET)) $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
+
+bench-wake: tools ## Measure the first response after sleep and the cost of a standby gate, on kind (about 15 minutes)
+	$(BIN)/python -m benchmarks.wake
+
+bench-gate: linux setup ## Measure the gate's CPU per token and overhead against a direct connection and Go's reverse proxy
+## BASELINE=ref adds other commits. JSON=file saves the results.
+	$(BIN)/python -m benchmarks.gate $(addprefix --baseline=,$(BASELINE)) $(if $(JSON),--json $(JSON))
+
+bench-gate-limits: linux setup ## Measure on kind what the gate's CPU limits do to streams (about 10 minutes)
+	$(BIN)/python -m benchmarks.gate.limits
+
+bench-traces: setup ## Download the public traces (330 MB) and derive the loads of bench-control (MIRROR=url replaces GitHub)
+	$(BIN)/python -m benchmarks.traces $(if $(MIRROR),--mirror $(MIRROR))
+
+bench-control: setup ## Compare scaling quality with other autoscalers on the loads of bench-traces
+## FULL=1 runs all variants. SYNTHETIC=1 needs no traces. JSON=file saves the results.
+	$(BIN)/python -m benchmarks.control $(if $(JSON),--json $(JSON)) $(if $(FULL),--full) $(if $(SYNTHETIC),--synthetic)
+
+bench-live: linux setup ## Run Agentscaler beside KEDA on kind (about 23 minutes on an idle machine)
+## OUTAGE=1 runs a provider outage. OVERLOAD=1 runs agents with a CPU limit and refusals.
+## BASELINE=ref runs another commit. AGENTS=names runs only those agents. SEED=n draws another load.
+	$(BIN)/python -m benchmarks.live $(if $(OUTAGE),--outage) $(if $(OVERLOAD),--overload) $(if $(AGENTS),--agents $(AGENTS)) $(if $(SEED),--seed $(SEED)) $(if $(BASELINE),--baseline $(BASELINE))
+
+##@ Release
+
 version: ## Print the version
 	@echo $(VERSION)
 
@@ -253,5 +240,32 @@ dist: setup ## Build the wheels, the chart and the CRD in dist/ (needs Helm; REP
 	$(HELM) package build/chart --destination dist
 	cp crds/*.yaml dist
 
-clean: ## Remove the virtual environments, build output and caches
-	rm -rf $(VENV) $(DOCS_VENV) $(AUDIT_VENV) build dist .cache .mypy_cache .pytest_cache .ruff_cache .hypothesis .import_linter_cache
+# The steps that other targets share.
+
+# A lock file is complete. Without --no-deps, pip before 23.3 ignores the pin of a package that is required with an extra.
+INSTALL_LOCKS = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes $(LOCKS:%=-r %)
+
+$(READY): LOCKS := $(DEV_LOCKS)
+$(READY): PROJECTS := . clients/python
+$(DEMO_READY): LOCKS := requirements/operator.lock requirements/build.lock
+$(DEMO_READY): PROJECTS := .
+
+# An existing environment gets the packages that it lacks. If that fails, it is created again.
+$(READY) $(DEMO_READY):
+	@sh harness/machine.sh "$(PYTHON)" setup
+	@$(INSTALL_LOCKS) >/dev/null 2>&1 || { set -x; $(PYTHON) -m venv --clear $(VENV) && $(INSTALL_LOCKS); }
+	$(BIN)/python -m pip install --quiet --disable-pip-version-check --no-deps --no-build-isolation $(PROJECTS:%=-e %)
+	@touch $@ $(DEMO_READY)
+
+linux:
+	@sh harness/machine.sh "$(PYTHON)" $(if $(filter test,$(MAKECMDGOALS)),test,run)
+
+# These tools have environments of their own. Each is named after its lock file.
+$(DOCS_READY) $(AUDIT_READY):
+	$(PYTHON) -m venv --clear $(@D)
+	$(@D)/bin/python -m pip install --quiet --disable-pip-version-check --no-compile --no-deps --require-hashes -r requirements/$(@D:$(VENV)-%=%).lock
+	@touch $@
+
+# Without bytecode, each test process would compile every module. The tests report any error themselves.
+$(VENV)/.collected: $(READY)
+	@$(BIN)/python -m pytest --collect-only >/dev/null 2>&1; touch $@

@@ -1,13 +1,13 @@
 """A pytest plugin that selects the tests of `make test-fast`.
 
-With `--fast`, pytest leaves out the component tests, Hypothesis tests, and tests with the marker `slow`.
+With `--fast`, pytest leaves out the component tests, Hypothesis tests, and tests with the marker `slow`. With
+`--not-fast`, it runs only those. CI uses that option, because it has run `make test-fast` before.
 """
 
 from __future__ import annotations
 
 import gc
 from collections.abc import Generator
-from itertools import filterfalse
 from pathlib import Path
 
 import pytest
@@ -18,6 +18,7 @@ COMPONENT = Path(__file__).with_name("component")
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--fast", action="store_true", help="run only tests without processes, simulations or compilation")
+    parser.addoption("--not-fast", action="store_true", help="run only the tests that --fast leaves out")
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -25,13 +26,15 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    if config.getoption("--fast"):
-        config.hook.pytest_deselected(items=list(filter(_is_slow_test, items)))
-        items[:] = filterfalse(_is_slow_test, items)
+    wants_fast = config.getoption("--fast")
+    if wants_fast or config.getoption("--not-fast"):
+        config.hook.pytest_deselected(items=[item for item in items if _is_fast(item) != wants_fast])
+        items[:] = [item for item in items if _is_fast(item) == wants_fast]
 
 
-def _is_slow_test(item: pytest.Item) -> bool:
-    return bool(item.get_closest_marker("slow")) or is_hypothesis_test(getattr(item, "obj", None))
+def _is_fast(item: pytest.Item) -> bool:
+    is_slow = item.get_closest_marker("slow") or is_hypothesis_test(getattr(item, "obj", None))
+    return not is_slow and not item.path.is_relative_to(COMPONENT)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -14,9 +14,26 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  ci:
+  stage:
+    name: ${{ matrix.stage }}
     runs-on: ubuntu-24.04
     timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        stage: # the list in .ci/run, which tests/unit/project/test_ci.py compares
+          - check
+          - test-fast
+          - docs
+          - demo
+          - test-gitops
+          - test-computing
+          - test
+          - test-full
+          - test-released
+          - e2e
+          - test-full-computing
+          - example-agents
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -25,17 +42,18 @@ jobs:
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: "3.11"
+      # Each stage has its own cache, because it installs only the programs that it needs.
       - name: Cache the control plane, Prometheus and Helm
         uses: actions/cache@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache/agentscaler
-          key: tools-${{ runner.arch }}-${{ hashFiles('harness/tools/**') }}
+          key: tools-${{ matrix.stage }}-${{ runner.arch }}-${{ hashFiles('harness/tools/**') }}
       # .ci/run installs missing packages only as root. The runner already has Docker and Rust.
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stage }}
       - name: Keep the logs of failed scenarios
         if: failure()
         uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
-          name: logs
+          name: logs-${{ matrix.stage }}
           path: artifacts/
           if-no-files-found: ignore

@@ -31,18 +31,18 @@ jobs:
           - target: test-exporters # The runner already has Maven.
           - target: test-servers
             packages: victoria-metrics rabbitmq-server
-          - target: e2e-frameworks
-          - target: e2e-upgrade
-          - target: e2e-capacity
-          - target: e2e-leak
-          - target: e2e-tuning
-          - target: e2e-fair
-          - target: e2e-objectives
-          - target: e2e-full-pods
-          - target: e2e-shapes
-          - target: e2e-drain
-          - target: e2e-day-two
-          - target: e2e-tutorials
+          - target: e2e SUITE=frameworks
+          - target: e2e SUITE=upgrade
+          - target: e2e SUITE=capacity
+          - target: e2e SUITE=leak
+          - target: e2e SUITE=tuning
+          - target: e2e SUITE=fair
+          - target: e2e SUITE=objectives
+          - target: e2e SUITE=full-pods
+          - target: e2e SUITE=shapes
+          - target: e2e SUITE=drain
+          - target: e2e SUITE=day-two
+          - target: e2e SUITE=tutorials
     steps:
       - uses: actions/checkout@fbc6f3992d24b796d5a048ff273f7fcc4a7b6c09 # v5.1.0
         with:
@@ -51,12 +51,12 @@ jobs:
       - uses: actions/setup-python@ece7cb06caefa5fff74198d8649806c4678c61a1 # v6.3.0
         with:
           python-version: ${{ matrix.python || '3.11' }}
-      # Only CI saves the cache, because a job of this workflow builds only some of the programs.
+      # Only CI saves caches. A job takes that of the stage that needs the same programs.
       - name: Restore the control plane, Prometheus and Helm
         uses: actions/cache/restore@0057852bfaa89a56745cba8c7296529d2fc39830 # v4.3.0
         with:
           path: ~/.cache/agentscaler
-          key: tools-${{ runner.arch }}-${{ hashFiles('harness/tools/**') }}
+          key: tools-${{ startsWith(matrix.target, 'e2e') && 'e2e' || 'test-full' }}-${{ runner.arch }}-${{ hashFiles('harness/tools/**') }}
       - name: Install packages
         if: matrix.packages
         run: |

@@ -2,7 +2,7 @@
 
 The gate can admit many more runs than gunicorn serves. The excess waits in gunicorn's backlog, where it counts as in
 flight, so the operator has to measure the concurrency ceiling of a pod. All settings have their defaults and
-Prometheus scrapes every 15 s, which is why the scenario takes 20 minutes and has its own target: `make e2e-capacity`.
+Prometheus scrapes every 15 s, so the scenario takes 20 minutes and has its own suite: `make e2e SUITE=capacity`.
 """
 
 from __future__ import annotations

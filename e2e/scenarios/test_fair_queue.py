@@ -1,6 +1,6 @@
 """With `spec.gate.callerHeader`, users keep the queue-wait objective while the operator scales out for a batch.
 
-The scenario has its own target, `make e2e-fair`, because it judges waits and so needs the node to itself.
+The scenario has its own suite, `make e2e SUITE=fair`, because it judges waits and so needs the node to itself.
 """
 
 from __future__ import annotations

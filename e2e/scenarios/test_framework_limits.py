@@ -1,6 +1,6 @@
 """The limits inside two runtimes: AIECS's threads for tools, and the heap of ASP.NET Core.
 
-``make e2e-frameworks`` runs this module, and ``make e2e`` does not.
+``make e2e SUITE=frameworks`` runs this module, and plain ``make e2e`` does not.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The example of each agent framework, with an agent that contains no Agentscaler code.
 
-``make e2e-frameworks`` runs this module, and ``make e2e`` does not.
+``make e2e SUITE=frameworks`` runs this module, and plain ``make e2e`` does not.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """A service whose pods leak 2% of their memory limit per minute runs for three times the lifetime of such a pod.
 
 The lifetime is measured on the same agent without `replaceLeakingPods`. The signal window, the intervals and the
-workers have their defaults, which is why the scenario takes 2 hours and has its own target: `make e2e-leak`.
+workers have their defaults, which is why the scenario takes 2 hours and has its own suite: `make e2e SUITE=leak`.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The README's manifest with a gate, and its output, match a real cluster. `make e2e-tutorials` covers the other."""
+"""The README's manifest with a gate, and its output, match a real cluster. The suite `tutorials` covers the other."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """An unmodified agent on the OpenAI SDK gets the hits of a repeated job, and loses no run in three waves of 502s.
 
-The scenario has its own target, `make e2e-tuning`, because the waves take minutes.
+The scenario has its own suite, `make e2e SUITE=tuning`, because the waves take minutes.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Services built as in their SDKs' tutorials: with `spec.gate` alone, they are tuned and survive a provider outage.
 
-``make e2e-frameworks`` runs this module, and ``make e2e`` does not.
+``make e2e SUITE=frameworks`` runs this module, and plain ``make e2e`` does not.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The last release is upgraded and rolled back as the manual says, and a gated service under load loses no run.
 
-``make e2e-upgrade`` runs this module, and ``make e2e`` does not. It needs the repository's history.
+``make e2e SUITE=upgrade`` runs this module, and plain ``make e2e`` does not. It needs the repository's history.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The tutorials and the README's Helm steps work as typed. `make e2e-tutorials` runs this.
+"""The tutorials and the README's Helm steps work as typed. `make e2e SUITE=tutorials` runs this.
 
 The tests run in order, on one cluster, which the first tutorial creates with `make kind-up`. Nothing in the tutorials
 is replaced.

@@ -27,7 +27,7 @@ def up(
     name: Annotated[str, typer.Option(help="Name of the cluster.", envvar="AGENTSCALER_CLUSTER")] = "agentscaler",
     *,
     install: Annotated[bool, typer.Option(help="Install the operator.")] = True,
-    worker: Annotated[bool, typer.Option(help="Add a second node, as `make e2e-drain` needs.")] = False,
+    worker: Annotated[bool, typer.Option(help="Add a second node, as `make e2e SUITE=drain` needs.")] = False,
 ) -> None:
     """Run a cluster until Ctrl-C, then delete it."""
     with kind_cluster(name, worker=worker) as cluster:

@@ -134,7 +134,7 @@ def test_a_pipe_gets_lines_of_progress(capsys: pytest.CaptureFixture[str], monke
         shown.advance()
         shown.advance_partly(0.5)
         shown.describe("load, seed 0: keda")
-        line = next(line for line in iter(lambda: lines.get(timeout=60), None) if "keda" in line)
+        line = next(line for line in iter(lines.get, None) if "keda" in line)
     assert re.fullmatch(r"37 % done after \d+ s \(load, seed 0: keda\)", line)
     assert capsys.readouterr().out == ""
 
@@ -319,9 +319,7 @@ def test_missing_package_error_names_the_extra(load: Path, package: str) -> None
     words = ["simulate", "--trace", str(load)]
     script = f"import sys; sys.modules[{package!r}] = None; from agentscaler_cli.commands import app; app({words!r})"
     environment = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)}
-    done = subprocess.run(
-        [sys.executable, "-c", script], capture_output=True, text=True, check=False, env=environment, timeout=60
-    )
+    done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=False, env=environment)
     assert done.returncode == 2
     assert f"{package} is not installed" in done.stderr
     assert "pipx install --force '.[simulate]'" in done.stderr

@@ -95,7 +95,7 @@ def test_build_backend_matches_the_distributions() -> None:
 
 def test_modules_removed_from_the_image_are_not_imported() -> None:
     assert left_out() == ["kubernetes.aio"]
-    subprocess.run([sys.executable, "-c", IMPORT_EVERYTHING, *left_out()], check=True, timeout=120)
+    subprocess.run([sys.executable, "-c", IMPORT_EVERYTHING, *left_out()], check=True)
 
 
 def test_modules_removed_from_the_image_are_not_referenced() -> None:

@@ -1,4 +1,4 @@
-"""The workflows' pins and coverage, and the page that says which versions are supported."""
+"""The workflows' pins, and the page that says which versions are supported."""
 
 from __future__ import annotations
 
@@ -16,13 +16,6 @@ def test_every_action_is_pinned_to_a_commit() -> None:
     used = [name for path in WORKFLOWS.glob("*.yaml") for name in re.findall(r"uses: ([^.]\S+)", path.read_text())]
     assert used
     assert [name for name in used if not re.fullmatch(r"[\w/-]+@[0-9a-f]{40}", name)] == []
-
-
-def test_every_test_target_runs_in_ci_or_weekly() -> None:
-    targets = set(re.findall(r"(?m)^((?:test|e2e)[a-z0-9-]*):", (ROOT / "Makefile").read_text())) - {"test-fast"}
-    weekly = yaml.safe_load((WORKFLOWS / "weekly.yaml").read_text())["jobs"]["make"]["strategy"]["matrix"]["include"]
-    in_ci = re.findall(r"(?m)^ *stage \S+ make (\S+)", (ROOT / ".ci" / "run").read_text())
-    assert targets - {*in_ci, *(each["target"].split()[0] for each in weekly)} == set()
 
 
 def test_the_release_pins_the_base_image_of_the_dockerfile() -> None:

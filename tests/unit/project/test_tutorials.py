@@ -1,4 +1,4 @@
-"""The tutorials and the README still contain what `make e2e-tutorials` takes from them."""
+"""The tutorials and the README still contain what `make e2e SUITE=tutorials` takes from them."""
 
 from __future__ import annotations
 
