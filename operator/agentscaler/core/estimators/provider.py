@@ -47,7 +47,7 @@ LENIENT_PARTIAL_OUTAGE_SHARE = 0.6
 
 
 def watch_provider(ctx: DecisionContext) -> ControllerState:
-    """Store when the current outage or the current healthy time began, and when a call last completed."""
+    """Store when the current outage or the current healthy time began, and when calls were last seen."""
     state = ctx.state
     outage_since = state.upstream_bad_since
     healthy_since = state.upstream_calm_since
@@ -64,7 +64,15 @@ def watch_provider(ctx: DecisionContext) -> ControllerState:
 
     # `provider_signs.calls_hang` needs this time.
     called_at = ctx.now if ctx.value(SignalName.UPSTREAM_CALL_RATE) else state.called_at
-    return replace(state, upstream_bad_since=outage_since, upstream_calm_since=healthy_since, called_at=called_at)
+    # `_outage_is_beginning` needs this one.
+    proxy_healthy_at = ctx.scraped_at if provider_signs.all_proxied_calls_succeed(ctx) else state.proxy_healthy_at
+    return replace(
+        state,
+        upstream_bad_since=outage_since,
+        upstream_calm_since=healthy_since,
+        called_at=called_at,
+        proxy_healthy_at=proxy_healthy_at,
+    )
 
 
 def _is_health_known(ctx: DecisionContext) -> bool:
@@ -106,12 +114,27 @@ def hides_demand(ctx: DecisionContext) -> bool:
     # Runs that wait for the provider make the load look too high. Runs that breakers reject make it look too low.
     if gates_hold_runs(ctx) or provider_signs.calls_hang(ctx) or provider_signs.breakers_reject_most_runs(ctx):
         return True
+    if _outage_is_beginning(ctx):
+        return True
 
     # Some providers always fail a part of their calls, and the operator would never scale their services again. After
     # 15 minutes (`RECENT_SECONDS`), an outage therefore hides the demand only if half of the calls fail.
     outage_seconds = _outage_seconds(ctx)
     are_failures_normal = outage_seconds is not None and outage_seconds > RECENT_SECONDS
     return shares.failed >= (DOWN_SHARE if are_failures_normal else DEGRADED_SHARE)
+
+
+def _outage_is_beginning(ctx: DecisionContext) -> bool:
+    """Return whether the calls since the first failure show an outage, which the whole minute's calls may not show yet.
+
+    An egress proxy holds a failed call, so runs pile up from the first second of an outage, as if arrivals had jumped.
+    The share of failed calls lags behind, because it covers a minute. For example, 2 % of the minute's calls have
+    failed, but a scrape 10 s ago showed no failure. Since then, about 2 % * 60 / 10 = 12 % have failed.
+    """
+    failing_seconds = ctx.scraped_at - ctx.state.proxy_healthy_at
+    if not 0 < failing_seconds < RATE_SECONDS:
+        return False
+    return provider_signs.call_shares(ctx).failed * RATE_SECONDS / failing_seconds >= DEGRADED_SHARE
 
 
 def is_failing(ctx: DecisionContext) -> bool:

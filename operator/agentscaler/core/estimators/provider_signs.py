@@ -100,6 +100,13 @@ def call_shares(ctx: DecisionContext) -> CallShares:
     )
 
 
+def all_proxied_calls_succeed(ctx: DecisionContext) -> bool:
+    """Return whether the gates' egress proxies have made calls in the last minute, and none of those has failed."""
+    has_egress_proxy = ctx.value(SignalName.PROVIDER_WAIT_RATIO) is not None  # Nothing else exports this metric.
+    has_calls = ctx.amount(SignalName.UPSTREAM_CALL_RATE) > 0
+    return has_egress_proxy and has_calls and all(ctx.value(name) == 0 for name in _FAILURE_SIGNALS)
+
+
 def calls_hang(ctx: DecisionContext) -> bool:
     """Return whether many runs are in flight, but their calls have stopped completing.
 

@@ -112,3 +112,38 @@ def test_no_pod_is_added_for_runs_that_wait_for_the_provider(cause, reason):
     held = loop.ticks(60, **queue, **cause)
     assert (held.settings.replicas, held.binding_limits[0].reason) == (before, reason)
     assert loop.ticks(5, **queue).settings.replicas > before, "a backlog is load once the provider has recovered"
+
+
+def proxied(runs, failed_calls=0):
+    """Return the signals of gates that made 1,200 calls in the last minute, and completed 10 runs per second."""
+    calls = {"upstream_call_rate": 20.0, "upstream_5xx_rate": failed_calls / 60, "provider_wait_ratio": 0.0}
+    return busy(20, **calls) | {"in_flight": runs}
+
+
+def test_no_pod_is_added_for_held_runs_in_the_first_seconds_of_an_outage():
+    """Less than 5 % of the minute's calls have failed, and the held runs look like a jump in arrivals."""
+    loop = Loop(FOUR)
+    before = loop.ticks(24, **proxied(20)).settings.replicas
+    for runs, failed_calls in ((45, 30), (60, 55), (70, 90)):
+        held = loop.tick(**proxied(runs, failed_calls))
+        assert (held.settings.replicas, held.binding_limits[0].reason) == (before, Reason.HOLDING_DEPENDENCY)
+
+
+@pytest.mark.parametrize(
+    ("usual_failures", "failures"),
+    [(0, 0), (0, 4), (30, 30)],
+    ids=["no failures", "4 % of the latest calls", "the usual failures"],
+)
+def test_a_few_failed_calls_do_not_delay_the_pods_for_a_jump_in_arrivals(usual_failures, failures):
+    loop = Loop(FOUR)
+    loop.ticks(12, **proxied(20))
+    before = loop.ticks(24, **proxied(20, usual_failures)).settings.replicas
+    assert loop.tick(**proxied(45, failures)).settings.replicas > before
+
+
+def test_a_brief_wave_of_failed_calls_delays_a_scale_out_only_until_its_share_is_small():
+    loop = Loop(FOUR)
+    before = loop.ticks(24, **proxied(20)).settings.replicas
+    counts = [loop.tick(**proxied(45, failed_calls=12)).settings.replicas for _ in range(3)]
+    assert counts[:2] == [before, before]
+    assert counts[2] > before
