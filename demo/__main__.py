@@ -3,7 +3,7 @@
 KEEP=1 leaves everything running, OPERATOR=off runs without the operator, and TRACE=file replays a recorded load.
 JSON=file and REPORT=file.html save the results.
 
-The exit code is 0 if the objectives and goals were met, 1 if they were not, and 2 if the demo could not finish.
+The exit code is 0 if all objectives, goals and checks were met, 1 if one was not, and 2 if the demo could not finish.
 """
 
 from __future__ import annotations
@@ -113,7 +113,7 @@ def main() -> int:
         notes = "\n".join(getattr(error, "__notes__", ()))
         console.print(f"The demo cannot continue: {error}\n{notes}", markup=False, highlight=False, soft_wrap=True)
         return 2
-    return 0 if report.held else 1
+    return report.exit_code
 
 
 def _run_phase(

@@ -1,4 +1,7 @@
-"""The figures of a demo run, each with a measured value and a target. They do not affect the exit code."""
+"""The checks of a demo run. One that misses its target fails the demo.
+
+A timing has no target, because it depends on the machine.
+"""
 
 from __future__ import annotations
 
@@ -7,22 +10,23 @@ from dataclasses import dataclass
 from itertools import pairwise
 from statistics import median
 
+from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from demo.judge import Span, Verdict
-from demo.observed import Observations, SettingsWrite
+from demo.observed import Json, Observations, SettingsWrite
 from demo.plan import CEILING_RANGE, POOL_SIZE, RUN_SECONDS, Event, Goal
 
-REACTION_TARGET_SECONDS = 15.0
-DELIVERY_TARGET_SECONDS = 5.0
+VISIBLE_FAILED_CALLS = 10
+"""The failed calls from which the metrics show the outage. Four held runs make that many within three seconds."""
 
 
 @dataclass(frozen=True)
 class Check:
-    """One check. `good` is None if there is no target or nothing to compare."""
+    """One check. `bar` is its target. Without a target, `good` is None."""
 
     what: str
     value: str
-    bar: str
-    good: bool | None
+    bar: str = ""
+    good: bool | None = None
 
 
 def numbers(
@@ -37,7 +41,7 @@ def numbers(
     return [
         *((_ceiling(observed, spans[0].began, busy),) if busy else ()),
         *((_reaction(observed, spike),) if spike else ()),
-        _delivery(observed, needed=busy is not None),
+        _delivery(observed),
         *(_outage(observed, outage, wasted_off_per_minute) if outage else ()),
         _count("requests lost", sum(verdict.lost for verdict in verdicts)),
         _count("pods OOMKilled", sum(verdict.oom_kills for verdict in verdicts)),
@@ -66,22 +70,21 @@ def _reaction(observed: Observations, spike: Span) -> Check:
         delay: float | None = 0.0
     else:
         delay = next((at - spike.began for at in enough if at >= spike.began), None)
-    return _seconds("spike: time until enough capacity was requested", delay, REACTION_TARGET_SECONDS)
+    return Check("spike: time until enough capacity was requested", "never" if delay is None else f"{delay:.1f} s")
 
 
-def _delivery(observed: Observations, *, needed: bool) -> Check:
+def _delivery(observed: Observations) -> Check:
     what = "time until all agents applied a new worker limit (max; median)"
-    if not needed and not _worker_writes(observed):
-        return Check(what, "the limit did not change", f"<= {DELIVERY_TARGET_SECONDS:g} s", good=None)
+    if not _worker_writes(observed):
+        return Check(what, "the limit did not change")
     delays = [
         seconds
         for write in _worker_writes(observed)
         if (seconds := _seconds_until_applied(observed, write)) is not None
     ]
     if not delays:
-        return Check(what, "never observed", f"<= {DELIVERY_TARGET_SECONDS:g} s", good=False)
-    value = f"{max(delays):.1f} s; {median(delays):.1f} s of {len(delays)} writes"
-    return Check(what, value, f"<= {DELIVERY_TARGET_SECONDS:g} s", max(delays) <= DELIVERY_TARGET_SECONDS)
+        return Check(what, "never observed")
+    return Check(what, f"{max(delays):.1f} s; {median(delays):.1f} s of {len(delays)} writes")
 
 
 def _worker_writes(observed: Observations) -> list[SettingsWrite]:
@@ -90,7 +93,7 @@ def _worker_writes(observed: Observations) -> list[SettingsWrite]:
 
 
 def _seconds_until_applied(observed: Observations, write: SettingsWrite) -> float | None:
-    """Return the seconds until all agents that were serving applied a write. Ignore those that terminated first."""
+    """Return the seconds until all agents that were serving applied a write, or were last seen without it."""
     serving = {sample.pod for sample in observed.agents if write.at - 1.5 <= sample.at <= write.at}
     delays = []
     for pod in serving:
@@ -98,20 +101,48 @@ def _seconds_until_applied(observed: Observations, write: SettingsWrite) -> floa
         first = next((sample.at for sample in after if sample.generation >= write.generation), None)
         if first is not None:
             delays.append(first - write.at)
-        elif after and after[-1].at - write.at > DELIVERY_TARGET_SECONDS:
-            delays.append(after[-1].at - write.at)  # it never applied the write
+        elif after:
+            delays.append(after[-1].at - write.at)
     return max(delays) if delays else None
 
 
 def _outage(observed: Observations, outage: Span, wasted_off_per_minute: float | None) -> list[Check]:
-    added = sum(outage.began <= b.at < outage.ended and b.replicas > a.replicas for a, b in pairwise(observed.sizes))
     wasted = wasted_per_minute(observed, outage.began, outage.ended)
     # Shown without a target, because it comes from another demo run with a different number of requests.
     without = "" if wasted_off_per_minute is None else f"; without the operator {wasted_off_per_minute:.0f}"
     return [
-        _count("outage: scale-outs", added),
-        Check("outage: failed provider calls per minute", f"{wasted or 0:.0f}{without}", "", good=None),
+        _scale_outs(observed, outage),
+        Check("outage: failed provider calls per minute", f"{wasted or 0:.0f}{without}"),
     ]
+
+
+def _scale_outs(observed: Observations, outage: Span) -> Check:
+    """Count the scale-outs of the decisions whose metrics showed the outage.
+
+    The first decisions of the phase still read scrapes from before the outage, and can add a pod for a random rise of
+    the load. How many such decisions there are depends on the machine. Their scale-outs are shown, but not judged.
+    """
+    records = observed.records.copy()  # another thread adds records
+    during = [record for at, record in records.items() if outage.began <= at < outage.ended]
+    informed = [record for record in during if _failed_calls(record) >= VISIBLE_FAILED_CALLS]
+    what = "outage: scale-outs"
+    if not informed:
+        return Check(what, "the operator never saw the outage", "0", good=False)
+    added = sum(map(_adds_pods, informed))
+    earlier = sum(map(_adds_pods, during)) - added
+    value = f"{added}; {earlier} before the metrics showed it" if earlier else str(added)
+    return Check(what, value, "0", added == 0)
+
+
+def _failed_calls(record: Json) -> float:
+    """Return the provider calls of the last minute that had failed, according to the metrics of a decision."""
+    rate: float | None = record["observation"]["signals"].get(SignalName.UPSTREAM_5XX_RATE, {}).get("value")
+    return (rate or 0.0) * RATE_SECONDS
+
+
+def _adds_pods(record: Json) -> bool:
+    decision = record["decision"]
+    return bool(decision["settings"]["replicas"] > decision["current"]["replicas"])
 
 
 def _ceiling(observed: Observations, began: float, busy: Span) -> Check:
@@ -123,11 +154,6 @@ def _ceiling(observed: Observations, began: float, busy: Span) -> Check:
         f"{CEILING_RANGE[0]} to {CEILING_RANGE[-1]}",
         ceiling in CEILING_RANGE,
     )
-
-
-def _seconds(what: str, value: float | None, bar: float) -> Check:
-    shown = "never" if value is None else f"{value:.1f} s"
-    return Check(what, shown, f"<= {bar:g} s", value is not None and value <= bar)
 
 
 def _count(what: str, value: int) -> Check:

@@ -118,8 +118,17 @@ PHASES = (
     ),
 )
 """The phases of `make demo FULL=1`."""
-_SHORT_SECONDS = {"quiet": 15, "busy": 15, "spike x4": 15, "peak": 10, "outage": 10, "recovery": 15}
-SHORT_PHASES = tuple(replace(each, seconds=_SHORT_SECONDS[each.name]) for each in PHASES if each.name in _SHORT_SECONDS)
+_PHASES_BY_NAME = {phase.name: phase for phase in PHASES}
+SHORT_PHASES = (
+    replace(_PHASES_BY_NAME["quiet"], seconds=15),
+    replace(_PHASES_BY_NAME["busy"], seconds=15),
+    replace(_PHASES_BY_NAME["spike x4"], seconds=15),
+    replace(_PHASES_BY_NAME["peak"], seconds=10),
+    # The operator sees the load one scrape and one decision late, so it can still add pods for the peak in this phase.
+    replace(_PHASES_BY_NAME["quiet again"], seconds=10, goal=None),
+    replace(_PHASES_BY_NAME["outage"], seconds=10),
+    _PHASES_BY_NAME["recovery"],
+)
 """The phases of `make demo`. They move all four settings, and end soon after their goals."""
 
 

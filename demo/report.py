@@ -54,10 +54,25 @@ class Report:
         return not any(each.broken for each in self.verdicts)
 
     @property
+    def missed_checks(self) -> tuple[str, ...]:
+        """The names of the checks that missed their target."""
+        return tuple(number.what for number in self.numbers if number.good is False)
+
+    @property
+    def exit_code(self) -> int:
+        """0 if the objectives, the goals and the checks were all met, and otherwise 1."""
+        return 0 if self.held and not self.missed_checks else 1
+
+    @property
     def outcome(self) -> str:
-        """The result in one sentence."""
-        result = "met in every phase" if self.held else "NOT met"
-        return f"The objectives were {result}. The demo took {self.seconds:.0f} s."
+        """The result in words."""
+        if not self.held:
+            result = "The objectives were NOT met."
+        elif self.missed_checks:
+            result = f"These checks were NOT met: {'; '.join(self.missed_checks)}."
+        else:
+            result = "The objectives were met in every phase."
+        return f"{result} The demo took {self.seconds:.0f} s."
 
 
 CHANGE_TITLES = ("phase", "changed settings", "diagnosis: reason", "replicas", "HPA formula")

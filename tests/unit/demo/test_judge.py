@@ -7,11 +7,13 @@ from typing import Any
 
 import pytest
 
+from agentscaler.core.model.observation import SignalName
 from agentscaler.sidecar.running import CONTAINER
+from demo import report
 from demo.judge import Span, changes_in, verdict
 from demo.numbers import Check, numbers
 from demo.observed import AgentSample, Ceiling, Observations, PodsSample, Replicas, SettingsWrite, UpstreamSample
-from demo.plan import Event, Goal, Phase, manifest
+from demo.plan import Event, Goal, Phase, Script, manifest
 from demo.stage import plain_objects
 from harness.load_generator import Record
 
@@ -36,6 +38,16 @@ def tuned(workers: int, threshold: int = 50) -> dict[str, Any]:
     }
 
 
+def decided(before, after, failed_calls):
+    """Return the record of a decision about the replicas."""
+    others = {"workers": 4, "cache": {}, "breaker": {}}
+    settings = {"current": {"replicas": before, **others}, "settings": {"replicas": after, **others}}
+    return {
+        "observation": {"signals": {SignalName.UPSTREAM_5XX_RATE.value: {"value": failed_calls / 60}}},
+        "decision": {**settings, "hpa_replicas": None, "diagnosis": "Steady", "reason": "Demand"},
+    }
+
+
 def a_world() -> Observations:
     """Return a successful run."""
     observed = Observations()
@@ -48,6 +60,7 @@ def a_world() -> Observations:
     observed.agents += [AgentSample(at, "pod-1", 4, 1, 0) for at in (99.0, 104.5)]
     observed.agents += [AgentSample(106.5, "pod-1", 14, 2, 0)]
     observed.upstream += [UpstreamSample(200, 0, 0), UpstreamSample(220, 60, 60), UpstreamSample(250, 70, 70)]
+    observed.records[210] = decided(6, 6, failed_calls=30)
     observed.metrics_missing_since = 302
     observed.pods += [PodsSample(at, 2, 100 * 2**20, 0, 0) for at in (110.0, 150.0)]
     return observed
@@ -126,10 +139,30 @@ def test_reaction_and_delivery_are_measured_from_what_agents_report() -> None:
     assert found(observed, "time until all agents applied").value == "1.5 s; 1.5 s of 1 writes"
 
 
-def test_setting_that_an_agent_never_applies_misses_the_target() -> None:
+def test_timings_have_no_verdict_however_long_they_are() -> None:
     observed = a_world()
     observed.agents[-1:] = [AgentSample(at, "pod-1", 4, 1, 0) for at in (106.5, 112.5)]
-    assert found(observed, "time until all agents applied").good is False
+    observed.sizes[1:] = [Replicas(150, 6, 2)]
+    timings = [found(observed, what) for what in ("spike: time", "time until all agents applied")]
+    assert [timing.value for timing in timings] == ["50.0 s", "7.5 s; 7.5 s of 1 writes"]
+    assert [(timing.bar, timing.good) for timing in timings] == [("", None)] * 2
+
+
+@pytest.mark.parametrize(
+    ("scales_out", "goal_reached", "exit_code", "outcome"),
+    [
+        (False, True, 0, "The objectives were met in every phase."),
+        (True, True, 1, "These checks were NOT met: outage: scale-outs."),
+        (False, False, 1, "The objectives were NOT met."),
+    ],
+)
+def test_a_missed_check_or_goal_fails_the_demo(scales_out, goal_reached, exit_code, outcome):
+    observed = a_world()
+    if scales_out:
+        observed.records[215] = decided(6, 7, failed_calls=40)
+    spans = (replace(SPIKE, reached=goal_reached), OUTAGE)
+    result = report.judged(POLICY, LIMIT, observed, spans, (), operator_on=True, seconds=200, script=Script())
+    assert (result.exit_code, result.outcome) == (exit_code, f"{outcome} The demo took 200 s.")
 
 
 def test_reduction_without_metrics_fails_the_phase() -> None:
@@ -167,7 +200,20 @@ def test_outage_figures_show_scale_outs_and_failed_calls() -> None:
     observed = a_world()
     assert found(observed, "outage: failed provider calls").value == "84"
     assert found(observed, "outage: scale-outs").good
-    observed.sizes.append(Replicas(210, 7, 6))
+    observed.records[215] = decided(6, 7, failed_calls=12)
+    assert found(observed, "outage: scale-outs").good is False
+
+
+def test_a_scale_out_for_the_load_before_the_outage_is_shown_but_not_judged():
+    observed = a_world()
+    observed.records[202] = decided(5, 6, failed_calls=0)
+    check = found(observed, "outage: scale-outs")
+    assert (check.value, check.good) == ("0; 1 before the metrics showed it", True)
+
+
+def test_an_outage_that_the_operator_never_saw_misses_the_check():
+    observed = a_world()
+    observed.records[210] = decided(6, 6, failed_calls=0)
     assert found(observed, "outage: scale-outs").good is False
 
 

@@ -12,6 +12,7 @@ import plotly.graph_objects  # type: ignore[import-untyped]  # it has no types
 import pytest
 from rich.console import Console
 
+from agentscaler.core.model.observation import SignalName
 from demo import timelines
 from demo.judge import Span
 from demo.observed import (
@@ -61,11 +62,12 @@ def settings(workers: int, cache_mi: int, threshold: int) -> Json:
     }
 
 
-def decision(diagnosis: str, replicas: int, summary: str) -> Json:
+def decision(diagnosis: str, replicas: int, summary: str, *, failing: bool) -> Json:
     before = {"replicas": 2, "workers": 6, "cache": {}, "breaker": {}}
     after = before | {"replicas": replicas}
     words = {"diagnosis": diagnosis, "reason": "DemandRising", "summary": summary, "hpa_replicas": replicas}
-    return {"decision": {"current": before, "settings": after, **words}}
+    signals = {SignalName.UPSTREAM_5XX_RATE.value: {"value": 3.0 * failing}}
+    return {"decision": {"current": before, "settings": after, **words}, "observation": {"signals": signals}}
 
 
 def a_world() -> Observations:
@@ -95,7 +97,8 @@ def a_world() -> Observations:
         if second % 5 == 0:
             moved = second == 25
             words = SHORT_NAMES if moved else "no change: all is well"
-            observed.records[at] = decision("WorkerBound" if moved else "Healthy", 6 if moved else 2, words)
+            diagnosis = "WorkerBound" if moved else "Healthy"
+            observed.records[at] = decision(diagnosis, 6 if moved else 2, words, failing=outages)
     return observed
 
 

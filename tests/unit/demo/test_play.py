@@ -1,8 +1,7 @@
-"""Playing a demo phase, against a fake stage that records its calls."""
+"""Playing a demo phase, against a fake stage that records its calls, on a clock that only its sleeps advance."""
 
 from __future__ import annotations
 
-import time
 from collections.abc import Sequence
 from io import StringIO
 from pathlib import Path
@@ -13,9 +12,28 @@ from rich.console import Console
 
 from demo import __main__ as demo
 from demo.observed import Observations, Replicas
-from demo.plan import Event, Goal, Phase
+from demo.plan import GOAL_TIMEOUT_SECONDS, Event, Goal, Phase
 from demo.stage import Stage
 from demo.view import View
+
+
+class Clock:
+    """A fake of the module `time`."""
+
+    def __init__(self):
+        self.now = 1_000.0
+
+    def time(self):
+        return self.now
+
+    def sleep(self, seconds):
+        self.now += seconds
+
+
+@pytest.fixture(autouse=True)
+def clock(monkeypatch):
+    monkeypatch.setattr(demo, "time", fake := Clock())
+    return fake
 
 
 class Recorded:
@@ -60,21 +78,20 @@ def test_load_changed_by_an_action_is_not_overridden() -> None:
 
 
 @pytest.mark.parametrize(
-    ("operator_on", "scales_in", "reached", "at_least"),
-    [(True, True, True, 0.8), (True, False, False, 2.0), (False, False, None, 0.1)],
+    ("operator_on", "scales_in", "reached", "seconds"),
+    [(True, True, True, 40), (True, False, False, GOAL_TIMEOUT_SECONDS), (False, False, None, 10)],
     ids=["goal reached", "goal missed", "no operator"],
 )
 def test_a_phase_waits_for_its_goal(
-    monkeypatch: pytest.MonkeyPatch, operator_on: bool, scales_in: bool, reached: bool | None, at_least: float
+    clock: Clock, operator_on: bool, scales_in: bool, reached: bool | None, seconds: float
 ) -> None:
-    monkeypatch.setattr(demo, "GOAL_TIMEOUT_SECONDS", 300.0 if scales_in else 2.0)
-    now = time.time()
-    observed = Observations(sizes=[Replicas(0, 4, 4), Replicas(now + 0.8, 2 if scales_in else 4, 4)])
+    now = clock.time()
+    observed = Observations(sizes=[Replicas(0, 4, 4), Replicas(now + 40, 2 if scales_in else 4, 4)])
     view = View(observed, Console(file=StringIO()), operator_on=operator_on)
-    stage, phases = cast("Stage", Recorded(operator_on=operator_on)), (Phase("quiet", 0.1, 1, goal=Goal.SCALED_IN),)
+    stage, phases = cast("Stage", Recorded(operator_on=operator_on)), (Phase("quiet", 10, 1, goal=Goal.SCALED_IN),)
     span = demo._run_phase(0, phases, stage, observed, view, late_seconds=3.0)
     assert span.reached is reached
-    assert at_least <= span.ended - now < 300
+    assert span.ended - now == seconds
 
 
 def test_invalid_trace_exits_before_anything_starts(
