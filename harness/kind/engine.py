@@ -12,6 +12,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 NODE = "kindest/node:v1.36.1@sha256:3489c7674813ba5d8b1a9977baea8a6e553784dab7b84759d1014dbd78f7ebd5"
+_SOCKET_ADVICE = (
+    "To use Docker's socket, your user must be in the group `docker`. "
+    "Run `sudo usermod --append --groups docker $USER`, and log in again."
+)
 
 
 class Engine:
@@ -31,9 +35,18 @@ class Engine:
 
     def is_reachable(self) -> bool:
         """Return whether the engine is reachable."""
+        return self.problem() is None
+
+    def problem(self) -> str | None:
+        """Return why the engine is not reachable, in Docker's own words and with advice. Return None if it is."""
         if shutil.which("docker") is None:
-            return False
-        return self.docker("version", "--format", "{{.Server.Version}}", check=False).returncode == 0
+            return "The command docker was not found. Install Docker."
+        result = self.docker("version", "--format", "{{.Server.Version}}", check=False)
+        if result.returncode == 0:
+            return None
+        error = result.stderr.strip()
+        advice = f"\n{_SOCKET_ADVICE}" if "permission denied" in error.lower() else ""
+        return f"`docker version` failed: {error}{advice}"
 
     def docker(
         self,
@@ -63,7 +76,7 @@ class Registry:
 
     Attributes:
         kind_config: The configuration for ``kind create cluster``, or None for kind's default.
-        can_pull: Whether the node can pull published images.
+        can_pull: Whether the engine and the node can pull published images.
     """
 
     kind_config: Path | None = None

@@ -6,7 +6,7 @@ Most hosts have both. If one is missing, ``bare_host`` replaces it. No other mod
 from __future__ import annotations
 
 import os
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
 
 import requests
@@ -36,13 +36,18 @@ def docker_engine() -> Iterator[Engine]:
     if choice not in ("auto", "host", "own"):
         raise RuntimeError(f"AGENTSCALER_ENGINE must be auto, host or own, not {choice!r}")
     engine = Engine()
-    if choice != "own" and engine.is_reachable():
+    problem = "AGENTSCALER_ENGINE is own." if choice == "own" else engine.problem()
+    if problem is None:
         say(f"engine: using the host's Docker engine ({os.environ.get('DOCKER_HOST') or 'default socket'})")
         yield engine
         return
     if choice == "host":
-        raise RuntimeError("AGENTSCALER_ENGINE is host, but no Docker engine is reachable.")
-    with OwnEngine() as own:
+        raise RuntimeError(f"AGENTSCALER_ENGINE is host, but no Docker engine is reachable. {problem}")
+    with ExitStack() as stack:
+        try:
+            own = stack.enter_context(OwnEngine())
+        except RuntimeError as error:
+            raise RuntimeError(f"{problem}\n{error}") from error
         yield own
 
 

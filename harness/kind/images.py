@@ -1,4 +1,4 @@
-"""The images that run in the cluster, built from this work tree with the engine's build cache."""
+"""The images that run in the cluster, built from this work tree or pulled. The engine caches them."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from harness import tools
-from harness.kind.stages import stage
+from harness.kind.official_images import PROMETHEUS, OfficialImage
+from harness.kind.stages import say, stage
 
 if TYPE_CHECKING:
     from harness.kind.engine import Engine, Registry
@@ -59,7 +60,7 @@ def build(engine: Engine, registry: Registry, *, agents: bool = True) -> Images:
 
     Args:
         engine: The engine that builds them.
-        registry: The source of the base images.
+        registry: The source of the base images and of Prometheus.
         agents: Whether to build the reference agent and the FastAPI agent.
     """
     registry.supply(ROOT / "Dockerfile")
@@ -71,8 +72,8 @@ def build(engine: Engine, registry: Registry, *, agents: bool = True) -> Images:
         registry.supply(dockerfile)
         with stage(f"build the {name} agent image"):
             engine.docker("build", "--quiet", "--network=host", "--file", dockerfile, "--tag", image, ROOT)
-    with stage("build the Prometheus image"):
-        prometheus = of_program(engine, "prometheus-kubernetes", "/bin/prometheus")
+    with stage("provide the Prometheus image"):
+        prometheus = official_or_compiled(engine, registry, PROMETHEUS)
     return Images(operator=operator, agent=AGENT, fastapi=FASTAPI, prometheus=prometheus)
 
 
@@ -82,6 +83,29 @@ def build_operator(engine: Engine, tree: Path) -> str:
     identity = response.stdout.strip().splitlines()[-1]
     name = f"{OPERATOR}:{VERSION}-{identity.rpartition(':')[2][:12]}"
     engine.docker("tag", identity, name)
+    return name
+
+
+def official_or_compiled(engine: Engine, registry: Registry, official: OfficialImage) -> str:
+    """Pull the official image of a program, or compile the program if that is not possible. Return the image's name."""
+    if registry.can_pull:
+        try:
+            return _pull(engine, official)
+        except RuntimeError as error:
+            say(f"images: {error}\nCompiling {official.program} instead, which takes several minutes.")
+    return of_program(engine, official.program, official.path)
+
+
+def _pull(engine: Engine, official: OfficialImage) -> str:
+    """Pull an image, and return the name of a copy that kind can load.
+
+    With Docker's containerd image store, kind cannot load a pulled image, because that image also lists the platforms
+    that were not pulled. An image that is built from it lists only one.
+    """
+    name = f"agentscaler.dev/{official.program}:{official.tag}-{official.digest.removeprefix('sha256:')[:12]}"
+    if not engine.has_image(name):
+        engine.docker("pull", "--quiet", official.reference)
+        engine.docker("build", "--quiet", "--tag", name, "-", input=f"FROM {official.reference}\n")
     return name
 
 

@@ -70,7 +70,7 @@ class OwnEngine(Engine, Startable):
         missing = [tool for tool in ("docker", "dockerd", "runc", "unshare", "ip") if shutil.which(tool) is None]
         if missing or os.geteuid() != 0:
             raise RuntimeError(
-                "No Docker engine is reachable. Starting one requires root"
+                "Starting a private Docker engine requires root"
                 + (f" and {', '.join(missing)} (Debian: apt-get install docker.io iproute2)." if missing else ".")
             )
         data = cache_directory() / "engine"

@@ -1,12 +1,17 @@
 """The parts of the kind harness that need no cluster."""
 
+import re
 from pathlib import Path
+from subprocess import CompletedProcess
 
 import pytest
 
+from harness.families import pinned_version
 from harness.kind import host, images, operator
 from harness.kind.bare_host import base_images, bounded_runc
+from harness.kind.bare_host.local_images import LocalImages
 from harness.kind.engine import Engine, Registry
+from harness.kind.official_images import CONFIG_RELOADER, PROMETHEUS, PROMETHEUS_OPERATOR
 
 WITHIN = {"CAP_CHOWN", "CAP_KILL"}
 
@@ -78,7 +83,7 @@ def test_base_images_are_built_without_a_registry(
 def test_a_host_with_docker_and_a_registry_uses_its_own(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.delenv("AGENTSCALER_ENGINE", raising=False)
     monkeypatch.setenv("AGENTSCALER_REGISTRY", "yes")
-    monkeypatch.setattr(Engine, "is_reachable", lambda _: True)
+    monkeypatch.setattr(Engine, "problem", lambda _: None)
     with host.docker_engine() as engine:
         assert engine.environment == {}
         assert type(host.registry(engine)) is Registry
@@ -86,9 +91,84 @@ def test_a_host_with_docker_and_a_registry_uses_its_own(monkeypatch: pytest.Monk
 
 def test_required_host_engine_is_not_replaced(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("AGENTSCALER_ENGINE", "host")
-    monkeypatch.setattr(Engine, "is_reachable", lambda _: False)
-    with pytest.raises(RuntimeError, match="no Docker engine is reachable"), host.docker_engine():
+    monkeypatch.setattr(Engine, "problem", lambda _: "It has stopped.")
+    with pytest.raises(RuntimeError, match=r"no Docker engine is reachable\. It has stopped"), host.docker_engine():
         pass
+
+
+@pytest.mark.parametrize(
+    ("error", "names_the_group"),
+    [("dial unix /run/docker.sock: connect: permission denied", True), ("Is the docker daemon running?", False)],
+)
+def test_a_user_without_an_engine_reads_the_error_of_docker(monkeypatch, error, names_the_group):
+    monkeypatch.delenv("AGENTSCALER_ENGINE", raising=False)
+    monkeypatch.setattr("os.geteuid", lambda: 1000)
+    monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
+    monkeypatch.setattr(Engine, "docker", lambda *_, **__: CompletedProcess([], 1, "", error))
+    with pytest.raises(RuntimeError, match=re.escape(error)) as raised, host.docker_engine():
+        pass
+    assert ("the group `docker`" in str(raised.value)) is names_the_group
+
+
+class PullingEngine(Engine):
+    """An engine that records its pulls, and remembers the images that it builds."""
+
+    def __init__(self, pull_error=None):
+        super().__init__()
+        self.pull_error = pull_error
+        self.pulled = []
+        self.dockerfiles = {}
+
+    def has_image(self, name):
+        return name in self.dockerfiles
+
+    def docker(self, command, *arguments, **options):
+        if command == "build":
+            self.dockerfiles[arguments[arguments.index("--tag") + 1]] = options["input"]
+            return
+        assert command == "pull"
+        self.pulled.append(arguments[-1])
+        if self.pull_error:
+            raise RuntimeError(self.pull_error)
+
+
+@pytest.fixture
+def compiled(monkeypatch):
+    """Replace the compilation, and return the programs for which it was requested."""
+    programs = []
+    monkeypatch.setattr(images, "of_program", lambda _engine, program, _path: programs.append(program) or "compiled")
+    return programs
+
+
+def test_an_official_image_is_pulled_once_by_its_digest(compiled):
+    engine = PullingEngine()
+    first, second = (images.official_or_compiled(engine, Registry(), PROMETHEUS) for _ in range(2))
+    assert first == second
+    assert engine.pulled == [f"{PROMETHEUS.repository}:{PROMETHEUS.tag}@{PROMETHEUS.digest}"]
+    assert engine.dockerfiles == {first: f"FROM {engine.pulled[0]}\n"}
+    assert compiled == []
+
+
+def test_a_program_is_compiled_if_its_image_cannot_be_pulled(compiled, monkeypatch):
+    said = []
+    monkeypatch.setattr(images, "say", said.append)
+    assert images.official_or_compiled(PullingEngine("manifest unknown"), Registry(), PROMETHEUS) == "compiled"
+    assert compiled == [PROMETHEUS.program]
+    assert "manifest unknown" in said[0]
+
+
+def test_nothing_is_pulled_without_a_registry(compiled, monkeypatch):
+    monkeypatch.setattr(base_images, "make_debian", lambda _: None)
+    engine = PullingEngine()
+    assert images.official_or_compiled(engine, LocalImages(engine), PROMETHEUS) == "compiled"
+    assert (engine.pulled, compiled) == ([], [PROMETHEUS.program])
+
+
+def test_official_images_have_the_versions_that_are_compiled():
+    for image in (PROMETHEUS_OPERATOR, CONFIG_RELOADER):
+        assert image.tag == pinned_version(image.program)
+    major, minor, patch = PROMETHEUS.tag.removeprefix("v").split(".")
+    assert pinned_version(PROMETHEUS.program) == f"v0.{major}{minor:0>2}.{patch}"  # the scheme of its Go module
 
 
 def test_values_are_merged_as_helm_does() -> None:
