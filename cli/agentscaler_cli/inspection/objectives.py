@@ -9,7 +9,7 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.api.conditions import ConditionType
-from agentscaler.core.estimators.slo.measurement import SIGNALS
+from agentscaler.core.estimators.slo.definitions import OBJECTIVES
 from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
 from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.observation import Health
@@ -34,15 +34,14 @@ def objective_rows(status: Mapping[str, Any], record: Mapping[str, Any] | None =
     conditions = (record["decision"] if record else status).get("conditions") or ()
     message = next((each["message"] for each in conditions if each["type"] == ConditionType.OBJECTIVES_MET), None)
     given = (status.get("effective") or {}).get("objectives") or {}
+    measured = {name: signals.get(definition.signal, {}) for name, definition in OBJECTIVES.items()}
     # Every object has a default objective for queue wait, but only a gate or the agent contract measures it.
-    has_queue = signals.get(SIGNALS[Objective.QUEUE_WAIT], {}).get("health", Health.EMPTY) != Health.EMPTY
-    names = [name for name in SIGNALS if name in given and (name is not Objective.QUEUE_WAIT or has_queue)]
+    has_queue = measured[Objective.QUEUE_WAIT].get("health", Health.EMPTY) != Health.EMPTY
+    names = [name for name in OBJECTIVES if name in given and (name is not Objective.QUEUE_WAIT or has_queue)]
     if not message or not names:
         return ()
     lines = _lines_by_objective(message, names)
-    return tuple(
-        _row(name, given[name], signals.get(SIGNALS[name], {}).get("value"), limit, lines.get(name)) for name in names
-    )
+    return tuple(_row(name, given[name], measured[name].get("value"), limit, lines.get(name)) for name in names)
 
 
 def _lines_by_objective(message: str, names: list[Objective]) -> dict[Objective, str]:
@@ -68,7 +67,7 @@ def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
 def _row(
     name: Objective, given: Mapping[str, Any], value: float | str | None, limit: int | None, line: str | None
 ) -> ObjectiveRow:
-    measured = quantity(SIGNALS[name], value)
+    measured = quantity(OBJECTIVES[name].signal, value)
     if "quantile" in given:
         most = given["targetMilliseconds"] / 1000
         target = f"p{100 * float(given['quantile']):g} {most:g}s"

@@ -76,7 +76,7 @@ class TrackedObject:
     reported_at: float | None = None
     """When a decision was last made or repeated, in Unix seconds."""
     has_problems: bool = False
-    """Whether the latest pass has exported a problem for the alerts. Some of them end after a time."""
+    """Whether the latest pass has exported a problem that rules out a rest. Some problems end after a time."""
     progress: WriteProgress = field(default_factory=WriteProgress)
 
     @property

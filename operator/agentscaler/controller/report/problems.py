@@ -8,6 +8,7 @@ from typing import Final
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.estimators.provider import DEGRADED_SHARE
+from agentscaler.core.estimators.slo.definitions import OBJECTIVES
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.settings import SettingName
 from agentscaler.telemetry.object_problems import ObjectProblem, ProblemKind
@@ -24,17 +25,8 @@ def problems_of(inputs: Inputs) -> frozenset[ObjectProblem]:
 
 
 def _missed_objectives(inputs: Inputs) -> Iterator[ObjectProblem]:
-    if inputs.policy is None:
-        return
-    objectives = inputs.policy.objectives
-    wait, latency = objectives.queue_wait, objectives.latency
-    for signal, target in (
-        (SignalName.QUEUE_WAIT, None if wait is None else wait.target_seconds),
-        (SignalName.LATENCY, None if latency is None else latency.target_seconds),
-        (SignalName.ERROR_RATIO, objectives.error_ratio),
-    ):
-        if target is not None and (inputs.observation.value(signal) or 0.0) > target:
-            yield ObjectProblem(ProblemKind.OBJECTIVE_MISSED, signal)
+    for objective in inputs.missed_objectives:
+        yield ObjectProblem(ProblemKind.OBJECTIVE_MISSED, OBJECTIVES[objective].alert_detail)
 
 
 def _at_maximum(inputs: Inputs) -> Iterator[ObjectProblem]:

@@ -19,6 +19,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 from agentscaler.stored.decision_records import DecisionRecord, Records
 from agentscaler.telemetry.metrics import FAILED_WRITES, Telemetry
 from agentscaler.telemetry.object_changes import Change
+from agentscaler.telemetry.object_problems import ProblemKind
 
 
 class Reporter:
@@ -56,7 +57,8 @@ class Reporter:
         record, decision = inputs.record, inputs.decision
         problems = problems_of(inputs)
         self._telemetry.record_problems(record.namespace, record.name, problems)
-        tracked.has_problems = bool(problems)
+        # An idle pod can miss its memory objective indefinitely. The core begins no rest in which a miss would end.
+        tracked.has_problems = any(problem.kind is not ProblemKind.OBJECTIVE_MISSED for problem in problems)
         if decision is not None:
             self._telemetry.record_settings(record.namespace, record.name, decision.settings)
         if decision is not None and inputs.is_new_decision:

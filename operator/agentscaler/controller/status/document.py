@@ -92,7 +92,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
         "settings": _settings(inputs, outcome),
         "appliedGeneration": outcome.delivered.applied or old.get("appliedGeneration"),
         "diagnosis": str(Diagnosis.UNKNOWN) if outcome.problem and outcome.problem.stalled else old.get("diagnosis"),
-        "missedObjectives": _missed(decision) if decision is not None else old.get("missedObjectives"),
+        "missedObjectives": ",".join(inputs.missed_objectives) or None,
         "lastDecision": old.get("lastDecision"),
         "records": old.get("records"),
         "signals": _signals(inputs.observation, decision) if decision is not None else old.get("signals"),
@@ -143,10 +143,6 @@ def rfc3339(seconds: float) -> str:
 
 def _decides(inputs: Inputs, outcome: Outcome) -> Decision | None:
     return None if outcome.is_unapplied(inputs) else inputs.decision
-
-
-def _missed(decision: Decision) -> str | None:
-    return ",".join(each.measured.objective for each in decision.state.misses if each.is_clear) or None
 
 
 def _capacity(outcome: Outcome) -> dict[str, int | str]:

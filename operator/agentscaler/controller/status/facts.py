@@ -12,6 +12,7 @@ from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
+from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.leak import PodMemory
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Mode, Policy
@@ -125,6 +126,14 @@ class Inputs:
     def policy(self) -> Policy | None:
         """The resolved policy; None while the spec is invalid."""
         return self.resolved.policy if self.resolved is not None else None
+
+    @property
+    def missed_objectives(self) -> tuple[Objective, ...]:
+        """The objectives for which ObjectivesMet is False. Without a decision, they stay as the status has them."""
+        if self.decision is not None:
+            return tuple(miss.measured.objective for miss in self.decision.state.misses if miss.is_clear)
+        stored_names = str(self.record.status.get("missedObjectives") or "").split(",")
+        return tuple(objective for objective in Objective if objective in stored_names)
 
     @property
     def stored_conditions(self) -> list[Mapping[str, Any]]:

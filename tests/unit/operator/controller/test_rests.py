@@ -80,6 +80,17 @@ async def test_the_alert_for_an_oom_kill_ends_on_time() -> None:
     assert metric(cluster, "service_problem") == 0
 
 
+async def test_an_idle_service_rests_while_it_misses_its_memory_objective() -> None:
+    cluster = FakeCluster()
+    cluster.signals = IDLE | dict.fromkeys(("memory_max_bytes", "memory_mean_bytes"), 900.0 * 2**20)
+    cluster.apply(UID, tuning=TWO_PODS)
+    await cluster.tick(120)
+    assert metric(cluster, "service_problem") == 1
+    repeated = metric(cluster, "decisions_repeated_total")
+    await cluster.tick(10 * INTERVAL_PASSES)
+    assert metric(cluster, "decisions_repeated_total") > repeated
+
+
 def first_run(cluster: FakeCluster) -> None:
     cluster.signals |= {"in_flight": 1.0}
 
