@@ -101,6 +101,7 @@ nav:
       - reference/helm-values.md
       - reference/metrics.md
       - reference/scaling.md
+      - reference/replica-rules.md
       - reference/constraints.md
       - reference/capacity.md
       - reference/signals.md

@@ -1,15 +1,13 @@
-"""Generate docs/reference/conditions.md from the condition types, the reasons and the scaling constraints."""
+"""Generate docs/reference/conditions.md from the condition types and the reasons."""
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from typing import Final
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.controller.report.events import QUIET_SECONDS
 from agentscaler.controller.report.status_writer import WARNING_STATUS
-from agentscaler.core.constraints.causes import Cause
 from hack import markdown
 from hack.docstrings import assignments
 
@@ -19,14 +17,12 @@ between versions, but the wording of messages may change. To start from a sympto
 [Troubleshooting](../troubleshooting.md)."""
 _REASONS: Final = """\
 Each entry says where the reason appears, what it means and what to do, if anything. Decisions appear in
-`status.lastDecision`, `status.records`, `agentscaler explain` and `agentscaler history`."""
-_CONSTRAINTS: Final = """\
-These are the label, reason and message of each [constraint](constraints.md)."""
+`status.lastDecision`, `status.records`, `agentscaler explain` and `agentscaler history`.
+[Rules for the replica count](replica-rules.md) lists the rules and constraints behind them."""
 
 
 def generate() -> str:
     """Return the text of the page."""
-    constraints = (f"`{cause.label}` ({_link(cause.reason)}): {_message(cause.clause)}" for cause in Cause)
     blocks = (
         _INTRODUCTION,
         "## Condition types",
@@ -44,11 +40,8 @@ def generate() -> str:
         "## Reasons",
         _REASONS,
         *_reasons(),
-        "## Scaling constraints",
-        _CONSTRAINTS,
-        markdown.bullets(constraints),
     )
-    return markdown.page("Conditions, reasons and events", "api/conditions.py and core/constraints/causes.py", blocks)
+    return markdown.page("Conditions, reasons and events", "api/conditions.py", blocks)
 
 
 def _condition_types() -> Iterator[str]:
@@ -79,7 +72,3 @@ def _events() -> Iterator[tuple[str, ...]]:
 
 def _link(name: str) -> str:
     return f"[{name}](#{name.lower()})"
-
-
-def _message(template: str) -> str:
-    return re.sub(r"\{(\w+)[^}]*\}", r"`<\1>`", markdown.escape(template))

@@ -26,6 +26,7 @@ from hack import (
     metrics_reference,
     readme_plot,
     recording_rules,
+    rules_reference,
     signals_reference,
     version,
 )
@@ -45,6 +46,7 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     yield reference / "cli.md", cli_reference.generate()
     yield reference / "conditions.md", conditions_reference.generate()
     yield reference / "metrics.md", metrics_reference.generate()
+    yield reference / "replica-rules.md", rules_reference.generate()
     yield reference / "signals.md", markdown.with_generated(reference / "signals.md", signals_reference.generate())
     templates = reference / "demand-templates.md"
     yield templates, markdown.with_generated(templates, demand_reference.generate())

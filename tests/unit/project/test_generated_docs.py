@@ -8,7 +8,6 @@ import pytest
 
 from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler.core.constraints.causes import Cause
 from agentscaler.telemetry.metrics import Telemetry
 from hack import api_reference, cli_reference, conditions_reference, generate, markdown
 from hack.docstrings import assignments
@@ -70,11 +69,9 @@ def test_every_condition_type_and_reason_has_a_description(enum: type[ConditionT
     assert [member.value for member in enum if member.name not in described] == []
 
 
-def test_every_reason_and_constraint_is_on_the_page() -> None:
+def test_every_reason_is_on_the_page() -> None:
     page = conditions_reference.generate()
     assert set(re.findall(r"(?m)^#{3,4} (\w+)$", page)) >= {*Reason, *ConditionType}
-    rows = re.findall(r"(?m)^- `(\S+)` \(\[(\w+)\]", page)
-    assert rows == [(cause.label, cause.reason) for cause in Cause]
 
 
 def test_every_field_has_a_section_or_a_link_to_one() -> None:

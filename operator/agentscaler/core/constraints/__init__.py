@@ -3,7 +3,8 @@
 For example, the load needs 12 replicas, but the user's maximum is 10. Each such bound has a cause that the user is
 shown.
 
-- `limits` defines a *limit*, which is one lower or upper bound. `causes` has the text for each limit.
+- `limits` defines a *limit*, which is one lower or upper bound. `causes` has the text for each limit, and
+  `remedies` says what the user can do about it.
 - The `guards` are the functions that inspect the service and yield limits.
 - `behavior` and `schedules` compute the bounds on replicas that the user configures. `ranges` applies the user's bounds
   for the cache and the circuit breaker.

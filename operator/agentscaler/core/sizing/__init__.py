@@ -7,7 +7,8 @@ progress, a `proposal.Proposal`, and returns it with a new value for one setting
 - Replicas: start with `replicas`, which calls most of the following.
   - `forecast` and `headroom` compute how many runs all pods together must have room for. That number is divided by the
     `runs_per_pod`.
-  - `separate_queues`, `other_needs`, `exploration` and `stalled_rollout` can ask for more pods.
+  - `separate_queues`, `other_needs`, `exploration` and `stalled_rollout` can ask for more pods. `rules` has the texts
+    for the user.
   - `stabilization` delays a change by the `windows` and the `tolerance`. `history` records the past needs for it.
   - `scale_to_zero` removes the last pod.
 - Capacity: `scout` chooses how many runs one pod tries, to find out whether fewer pods would do.

@@ -48,7 +48,7 @@ class _WorkerDemand(NamedTuple):
 
 
 def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Limit]:
-    """Yield a limit for the workers that the load does not need, if they would take the memory of a cache in use.
+    """Remove the workers that the load does not need, if they would take the memory of a cache in use.
 
     The steps are to find the bytes that the cache needs, then the fewest workers that the load needs, and then the most
     workers that still leave those bytes free.

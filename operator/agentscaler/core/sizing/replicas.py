@@ -23,10 +23,11 @@ Terms:
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.estimators.concurrency import bottleneck
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.settings import SettingName
@@ -84,26 +85,21 @@ def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: Forecast,
     applies afterwards. In the module's example with 13 pods, the proposed value is 15, and the limit `STILL_FITS`
     returns it to 13.
     """
-    current = ctx.current.replicas
     load_need = _load_need(ctx, forecast, external, proposal.settings.workers)
-    need, highest_other_need = _with_other_needs(ctx, load_need)
+    further_needs = other_needs.current_needs(ctx)
+    need = max([load_need, *further_needs], key=lambda need: need.replicas)  # the first of equal ones
 
     # The need assumes that a pod can use all of its workers, up to its concurrency ceiling. Two lower bounds are more
     # cautious. The first leaves memory in each pod for an occasional large run. The second gives a pod only about the
     # runs that it is known or assumed to serve at full speed, its *trusted runs*.
     for_planned_runs = replicas_for(forecast.slots, forecast.planned_runs_per_pod)
     for_trusted_runs = trusted_replicas(ctx, headroom.turnover(ctx))
-    limits = _capacity_minimums(ctx, forecast.planned_runs_per_pod, for_planned_runs, for_trusted_runs)
+    limits = capacity_minimums(ctx, forecast.planned_runs_per_pod, for_planned_runs, for_trusted_runs)
 
     need_with_minimums = max(need.replicas, for_planned_runs, for_trusted_runs)
     limits += stabilization.limits_for_load(ctx, forecast.work, need_with_minimums, forecast.planned_runs_per_pod)
-
-    # The need includes headroom for random variation. If only that is missing, the service does not scale out yet.
-    # With the user's `behavior`, its tolerance decides instead which scale-outs are too small.
-    may_skip_scale_out = current > 0 and ctx.policy.replicas.behavior is None
-    are_other_needs_met = max(external.replicas, highest_other_need, for_trusted_runs) <= current
-    if may_skip_scale_out and are_other_needs_met and load_still_fits(ctx, forecast):
-        limits.append(Limit(Cause.STILL_FITS, max=current))
+    highest_other_need = max(external.replicas, for_trusted_runs, *(need.replicas for need in further_needs))
+    limits += skipped_scale_out(ctx, forecast, highest_other_need)
 
     proposal = replace(proposal, needed=need.replicas, limits=tuple(limits))
     return proposal.set("plan", SettingName.REPLICAS, need.replicas, need.reason, need.why)
@@ -135,28 +131,22 @@ def _load_need(ctx: DecisionContext, forecast: Forecast, external: Need, workers
     return Need(replicas, external.reason, why)
 
 
-def _with_other_needs(ctx: DecisionContext, need: Need) -> tuple[Need, int]:
-    """Raise a need to the highest of three needs that do not follow from the load alone (see `other_needs`).
-
-    Returns:
-        The highest need, which is the earliest of equal ones, and the most replicas that any of those three needs.
-    """
-    for_objectives = other_needs.objective_replicas(ctx)
-    if for_objectives > need.replicas:
-        need = other_needs.explain_objective(ctx, for_objectives)
-    for_unknown_capacity = other_needs.unknown_capacity_replicas(ctx)
-    if for_unknown_capacity > need.replicas:
-        need = other_needs.explain_unknown_capacity(ctx, for_unknown_capacity)
-    for_pile_up = bottleneck.pile_up_replicas(ctx)
-    if for_pile_up > need.replicas:
-        need = other_needs.explain_pile_up(for_pile_up)
-    return need, max(for_objectives, for_unknown_capacity, for_pile_up)
+def skipped_scale_out(ctx: DecisionContext, forecast: Forecast, highest_other_need: int) -> Iterator[Limit]:
+    """Skip a scale-out while the pods lack only their headroom for random variation."""
+    current = ctx.current.replicas
+    # With the user's `behavior`, its tolerance decides instead which scale-outs are too small.
+    may_skip_scale_out = current > 0 and ctx.policy.replicas.behavior is None
+    if may_skip_scale_out and highest_other_need <= current and load_still_fits(ctx, forecast):
+        yield Limit(Cause.STILL_FITS, max=current)
 
 
-def _capacity_minimums(
+def capacity_minimums(
     ctx: DecisionContext, planned_runs_per_pod: int, for_planned_runs: int, for_trusted_runs: int
 ) -> list[Limit]:
-    """Return the two cautious counts as lower bounds, so that `agentscaler explain` can name the cause of each."""
+    """Keep enough pods that each has memory for a large run, and no more runs than it is known or assumed to serve.
+
+    These counts are lower bounds instead of needs, so that `agentscaler explain` can name the cause of each.
+    """
     trusted_runs_per_pod = trusted_runs(ctx)
     # Cohort counters are the metrics with which a gate or a client library can prove that a pod serves more runs. With
     # them, the extra pods stay only until that proof arrives. Without them, the user is told that they are missing.

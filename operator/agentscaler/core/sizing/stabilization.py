@@ -46,7 +46,7 @@ _sample_value = attrgetter("value")
 
 
 def limits_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Limit]:
-    """Yield the limits that keep the count from following every change in the load of the pods.
+    """Keep the count from following every change in the load.
 
     In the module's example, the need is 7 pods. The window raises it to 15, and the headroom of a scale-in to 16. If
     the tolerance is less than a fifth of the 20 pods, the service scales in to 16.

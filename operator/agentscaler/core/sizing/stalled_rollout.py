@@ -19,7 +19,7 @@ from agentscaler.core.sizing.proposal import Proposal, apply_limits
 
 
 def make_up_for_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Return the proposal with a lower bound that covers the need and the unavailable replicas of a stalled rollout."""
+    """Keep enough replicas for the need, plus those that a stalled rollout leaves without a ready pod."""
     if not is_rollout_stalled(ctx):
         return proposal
     unavailable = ctx.target.unavailable_replicas

@@ -32,7 +32,10 @@ from agentscaler.core.model.wording import rounded
 
 
 def found_replicas(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the pods that the operator found, until it is known to see their work. `constraints.floor` has the rule."""
+    """Keep the pods that the operator found, until it is known to see their work.
+
+    `constraints.floor` has the rule.
+    """
     minimum = floor.replicas(ctx)
     if minimum <= ctx.policy.replicas.min:
         return
@@ -121,10 +124,10 @@ def state_in_memory(ctx: DecisionContext) -> Iterator[Limit]:
 
 
 def preconditions(ctx: DecisionContext) -> Iterator[Limit]:
-    """Keep the started replicas until the pods have reported two things that a scale-in relies on.
+    """Keep the started replicas until the pods have reported their new workers and their runs.
 
-    The first is a new number of workers. Without those workers, the remaining pods could not take over the load. The
-    second is the runs of each pod, without which the operator cannot choose the idlest pods for removal.
+    Without those workers, the remaining pods could not take over the load. Without the runs of each pod, the operator
+    cannot choose the idlest pods for removal.
     """
     if ctx.target.workers_pending:
         yield Limit(Cause.WAITING_FOR_REPORT, min=_started_replicas(ctx))
