@@ -21,8 +21,6 @@ from agentscaler.core.sizing.rules import Rule
 from hack import markdown
 from hack.docstrings import assignments
 
-_FIRST_NEEDS: Final = (Rule.LOAD, Rule.EXTERNAL_DEMAND, Rule.WAKE, Rule.BACKGROUND_RUNS)
-"""The needs with which `compute_replicas` starts, before it asks `NEEDS`."""
 _DIRECT_DECISIONS: Final = (Rule.STOP, Rule.EDITED_COUNT, Rule.SCALE_TO_ZERO, Rule.UNKNOWN_LOAD, Rule.LEAK_REPLACEMENT)
 _SIZING_LIMITS: Final[Mapping[str, Callable[..., object]]] = {
     "Idle workers": idle_workers.idle_worker_limits,
@@ -36,8 +34,8 @@ _OUTSIDE_WRITES: Final = (Rule.BLOCKED_SLEEPER, Rule.ABANDONED_SLEEPER, Rule.LAS
 _REPORTED_ONLY: Final = (Cause.NAMED_SIZE, Cause.FIXED_MEMORY)
 
 _INTRODUCTION: Final = """\
-This page lists every rule that decides how many replicas a service has. `agentscaler explain NAME` shows which of them
-apply now. A *run* is one request to the agent, and *workers* are the number of runs that a pod admits at a time.
+This page lists every rule that decides how many replicas a service has. A *run* is one request to the agent, and
+*workers* are the number of runs that a pod admits at a time.
 
 1. The highest [need](#needs) proposes a count, unless a [direct decision](#direct-decisions) takes its place.
 2. The [limits from sizing](#limits-from-sizing), and then the [guards](#guards), raise or lower that count. Each such
@@ -48,6 +46,19 @@ apply now. A *run* is one request to the agent, and *workers* are the number of 
 For example, the load needs 3 replicas, `recent-work` keeps 8, and `maximum` allows 6. The service gets 6. Some
 constraints bound the workers or the cache instead. They are listed too, because pods with fewer workers need more
 replicas. [Scaling constraints](constraints.md) explains those whose effect can be surprising."""
+_EXAMPLE: Final = """\
+`agentscaler explain NAME` begins with the rules that apply now:
+
+```text
+Why 6 replicas
+  40 running and 0 queued runs (48 with forecast and headroom) need 12 replicas with 4 workers each.
+  Replicas held at 6 by maximum: the maximum is 6.
+  To change that: Raise spec.tuning.replicas.max.
+```
+
+The first line is the need. The next names the constraint that determines the count, if there is one. Lines that start
+with `Without that` name the constraints that would apply next. A line that starts with `Assumption` means that the
+operator has not measured how many runs a pod can serve, and that you have not stated it."""
 _SPEC_FIELD: Final = re.compile(r"spec\.[\w.{}]*\w")
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)[^}]*\}")
 
@@ -60,9 +71,11 @@ def generate() -> str:
     """
     blocks = (
         _INTRODUCTION,
+        "## See which rules apply",
+        _EXAMPLE,
         "## Needs",
         "Each need is a number of replicas. The highest one wins.",
-        _rule_table((*_FIRST_NEEDS, *(need.rule for need in other_needs.NEEDS))),
+        _rule_table((*replicas.LOAD_RULES, *(need.rule for need in other_needs.NEEDS))),
         "## Direct decisions",
         _rule_table(_DIRECT_DECISIONS),
         "## Limits from sizing",

@@ -253,10 +253,11 @@ def explain(
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
 ) -> None:
-    """Explain the latest decision for an AgentDeployment and the constraints on it.
+    """Explain why an AgentDeployment has this many replicas, and what would change that.
 
-    The output also shows the load, what the operator has learned, the conditions and the signals. The command reads the
-    decision record from the operator, and falls back to the object's status if it cannot reach the operator's Service.
+    The output also shows the objectives, the latest decision, the load, what the operator has learned, the conditions
+    and the signals. The command reads the decision record from the operator, and falls back to the object's status if
+    it cannot reach the operator's Service.
     """
     try:
         with Cluster(kubeconfig) as cluster:

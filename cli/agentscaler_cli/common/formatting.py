@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from datetime import UTC, datetime
-from typing import Any
+from typing import IO, Any, cast
 
 from rich.console import Console
 from rich.table import Table
@@ -27,9 +28,21 @@ _COLOURS = {
 }
 
 
+class _UnpaddedStdout:
+    """Standard output without the spaces with which rich fills the lines of a table or an indented block."""
+
+    def write(self, text: str) -> None:
+        sys.stdout.write(re.sub(r" +\n", "\n", text))
+
+    def flush(self) -> None:
+        sys.stdout.flush()
+
+
 def console() -> Console:
     """Return a console for stdout. Markup is off because the output contains text that users wrote."""
-    return Console(width=None if sys.stdout.isatty() else PIPE_WIDTH, highlight=False, markup=False)
+    if sys.stdout.isatty():
+        return Console(highlight=False, markup=False)
+    return Console(file=cast("IO[str]", _UnpaddedStdout()), width=PIPE_WIDTH, highlight=False, markup=False)
 
 
 def plain_table(*columns: str) -> Table:

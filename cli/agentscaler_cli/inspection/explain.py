@@ -1,4 +1,4 @@
-"""`agentscaler explain`: the latest decision, the constraints on it, and the data behind it."""
+"""`agentscaler explain`: why the service has this many replicas, its latest decision, and the data behind both."""
 
 from __future__ import annotations
 
@@ -18,6 +18,7 @@ from agentscaler.core.estimators.memory.footprint import MIN_RUN_BYTES
 from agentscaler.core.explanation.pod_size import PodSize
 from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.wording import counted
 from agentscaler.stored import stored_state
@@ -30,10 +31,17 @@ from agentscaler_cli.common.formatting import (
     only_status,
     plain_table,
     quantity,
-    sentence,
     unix,
 )
-from agentscaler_cli.inspection.explain_capacity import calls_chart, capacity_rows, curve_chart, unseen_calls_rows
+from agentscaler_cli.inspection.absent_settings import absent_settings, without_absent
+from agentscaler_cli.inspection.explain_capacity import (
+    assumed_capacity,
+    calls_chart,
+    capacity_rows,
+    curve_chart,
+    unseen_calls_rows,
+)
+from agentscaler_cli.inspection.explain_count import ReplicaCount, constraint_lines, count_of_record, count_of_status
 from agentscaler_cli.inspection.metrics import metric_lines
 from agentscaler_cli.inspection.objectives import ObjectiveRow, objective_rows, objective_table
 from agentscaler_cli.inspection.pod_size import TITLE, size_lines, size_of
@@ -70,16 +78,6 @@ class SignalRow:
 
 
 @dataclass(frozen=True, slots=True)
-class ConstraintRow:
-    """A constraint on a setting, and the value at which it holds the setting."""
-
-    knob: str
-    limit: str
-    value: int
-    message: str
-
-
-@dataclass(frozen=True, slots=True)
 class StepRow:
     """One rule's change to the proposed value of a setting."""
 
@@ -99,6 +97,7 @@ class Explanation:
     diagnosis: str
     reason: str
     summary: str
+    """Empty if the decision concerns only settings that the service does not have."""
     signals: tuple[SignalRow, ...]
     steps: tuple[StepRow, ...]
     conditions: tuple[dict[str, Any], ...]
@@ -108,12 +107,12 @@ class Explanation:
     """Whether the source is the operator's full decision record, not only the status."""
     repeated_at: float | None = None
     """When a resting service last repeated the decision; None unless it rests."""
-    needed: int | None = None
-    """Replicas that the load needs, before constraints."""
-    limits: tuple[ConstraintRow, ...] | None = None
+    count: ReplicaCount | None = None
+    """Why the service has its replicas; None if it has no count yet."""
+    limits: Sequence[Mapping[str, Any]] | None = None
     """For each setting, the binding constraint and then those behind it. None in records of older versions."""
-    replicas: int | None = None
     hpa_replicas: int | None = None
+    """None if the load is unknown, or if the capacity of a pod is only assumed."""
     demand_runs: float | None = None
     forecast: dict[str, Any] | None = None
     """The load figures, under the keys that `stored.legacy_keys` defines."""
@@ -123,8 +122,6 @@ class Explanation:
     """`status.effective`: the spec with all defaults filled in."""
     last_move: Explanation | None = None
     """The latest decision that changed a setting, if this one changes nothing."""
-    held: str = ""
-    """Why the decided replica count was not applied; empty if it was."""
     state: ControllerState | None = None
     """The controller state, which holds the learned values; None before the first decision."""
     size: PodSize | None = None
@@ -139,6 +136,7 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
     """Build an explanation from the status alone, without constraints. `missing` says why there is no record."""
     status = body.get("status") or {}
     last = status.get("lastDecision") or {}
+    moves = _moves(body)
     signals = [
         SignalRow(
             each["name"], each.get("value"), each["health"], unix(each.get("observedAt")), each.get("derived", False)
@@ -150,12 +148,13 @@ def from_status(body: dict[str, Any], *, missing: str) -> Explanation:
         at=unix(last.get("at")),
         diagnosis=str(status.get("diagnosis", "Unknown")),
         reason=str(last.get("reason", DASH)),
-        summary=str(last.get("summary", _undecided(status))),
+        summary=without_absent(str(last.get("summary", _undecided(status))), absent_settings(body)),
         signals=tuple(signals),
         steps=(),
         conditions=tuple(status.get("conditions") or ()),
-        moves=tuple(status.get("records") or ()),
+        moves=moves,
         whole=False,
+        count=count_of_status({**status, "records": moves}),
         note=missing,
         objectives=objective_rows(status),
         has_pods=status.get("replicas") != 0,
@@ -179,37 +178,36 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
         SignalRow(name, each.get("value"), each["health"], each.get("observed_at"), each.get("derived", False))
         for name, each in observation["signals"].items()
     ]
+    absent = absent_settings(body)
     steps = [
         StepRow(each["rule"], each["knob"], each["before"], each["after"], each["message"])
         for each in decision["steps"]
+        if each["knob"] not in absent or each["before"] is not None
     ]
-    kept = decision.get("kept")
-    limits = None
-    if kept is not None:
-        limits = tuple(ConstraintRow(each["knob"], each["limit"], each["value"], each["message"]) for each in kept)
+    state = stored_state.decode({**decision["memory"], "version": record.get("memory_version")})
+    effective = status.get("effective") or {}
+    assumed_runs = assumed_capacity(state, effective, _applied_workers(state, signals))
     return Explanation(
         name=_name(body),
         at=float(record.get("now") or observation["evaluated_at"]),
         diagnosis=str(decision["diagnosis"]),
         reason=str(decision["reason"]),
-        summary=str(decision["summary"]),
+        summary=without_absent(str(decision["summary"]), absent),
         signals=tuple(signals),
         steps=tuple(steps),
         conditions=tuple(status.get("conditions") or ()),
-        moves=tuple(status.get("records") or ()),
+        moves=_moves(body),
         whole=True,
         repeated_at=record.get("repeated_at"),
-        needed=decision.get("needed"),
-        limits=limits,
-        replicas=decision["settings"]["replicas"],
-        hpa_replicas=decision.get("hpa_replicas"),
+        count=count_of_record(record, assumed_runs),
+        limits=decision.get("kept"),
+        hpa_replicas=decision.get("hpa_replicas") if assumed_runs is None else None,
         demand_runs=decision.get("demand_runs"),
         forecast=decision.get("forecast"),
         margin_runs=decision.get("margin_runs"),
-        effective=status.get("effective") or {},
+        effective=effective,
         last_move=from_record(body, moved) if moved is not None and moved["now"] != record["now"] else None,
-        held=str(record.get("held") or ""),
-        state=stored_state.decode({**decision["memory"], "version": record.get("memory_version")}),
+        state=state,
         size=size_of(record),
         objectives=objective_rows(status, record),
         has_pods=status.get("replicas") != 0,
@@ -217,8 +215,21 @@ def from_record(body: dict[str, Any], record: dict[str, Any], moved: dict[str, A
     )
 
 
+def _moves(body: Mapping[str, Any]) -> tuple[dict[str, Any], ...]:
+    """Return `status.records` without the settings that the service does not have."""
+    absent = absent_settings(body)
+    records = (body.get("status") or {}).get("records") or ()
+    return tuple(each | {"summary": shown} for each in records if (shown := without_absent(each["summary"], absent)))
+
+
+def _applied_workers(state: ControllerState, signals: Sequence[SignalRow]) -> int:
+    """Return the concurrency limit that the operator has set, or else the one that the pods report, or 0."""
+    reported = next((each.value for each in signals if each.name == SignalName.WORKER_LIMIT), None)
+    return (state.settings and state.settings.workers) or int(float(reported or 0))
+
+
 def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
-    """Render the explanation, from the decision and its binding constraint down to the raw signals."""
+    """Render the explanation, from the reason for the replica count down to the raw signals."""
     moment = time.time() if now is None else now
     when = "" if e.at is None else f"  decided {age(moment - e.at)} ago, at {clock(e.at)}"
     if e.repeated_at is not None:
@@ -229,6 +240,7 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
     urgent = (each for each in e.conditions if each["type"] in _SHOWN_FIRST and each["status"] == "True")
     parts += [Text(f"{each['type']} ({each['reason']}): {each['message']}", style="yellow") for each in urgent]
     sections: dict[str, Sequence[RenderableType]] = {
+        **({e.count.title: e.count.lines} if e.count is not None else {}),
         "Objectives": [objective_table(e.objectives)] if e.objectives else [],
         "Decision": _decision(e, moment),
         "Steps": [_steps(e)] if e.whole and (full or e.limits is None) else [],
@@ -250,35 +262,19 @@ def explained(e: Explanation, *, full: bool, now: float | None = None) -> Group:
 
 
 def _decision(e: Explanation, now: float) -> list[RenderableType]:
-    lines: list[RenderableType] = [Text(e.summary if e.at is None else f"{e.summary} ({e.reason})")]
-    if e.held:
-        lines.append(Text(sentence(f"Not applied: {e.held}"), style="yellow"))
-    lines += _constraints(e.limits or ())
-    if e.needed is not None and e.needed != e.replicas:
-        lines.append(Text(f"The load alone needs {counted(e.needed, 'replica')}; the desired count is {e.replicas}."))
+    lines: list[RenderableType] = []
+    if e.summary:
+        lines.append(Text(e.summary if e.at is None else f"{e.summary} ({e.reason})"))
+    lines += constraint_lines([limit for limit in e.limits or () if limit["knob"] != SettingName.REPLICAS])
     if e.hpa_replicas is not None:
         hpa = counted(e.hpa_replicas, "replica")
         lines.append(Text(f"For comparison, an HPA that targets 70% busy workers would request {hpa}."))
     last = e.last_move
+    if last is None or last.at is None or not last.summary:
+        return lines
     # The operator can be ahead of the status, from which the table of recent changes is read.
-    if last is not None and last.at is not None and not (e.moves and e.moves[0]["summary"] == last.summary):
+    if not (e.moves and e.moves[0]["summary"] == last.summary):
         lines.append(Text(f"Last change, {age(now - last.at)} ago: {last.summary} ({last.reason})"))
-    return lines
-
-
-def _constraints(limits: Sequence[ConstraintRow]) -> list[RenderableType]:
-    """Describe the binding constraint of each setting, then those that would apply without it."""
-    lines: list[RenderableType] = []
-    for setting in dict.fromkeys(each.knob for each in limits):
-        first, *others = [each for each in limits if each.knob == setting]
-        shown = format_bytes if setting == "cache" else str
-        lines.append(
-            Text(sentence(f"{setting.capitalize()} held at {shown(first.value)} by {first.limit}: {first.message}"))
-        )
-        lines += [
-            _indented(Text(sentence(f"Without that, held at {shown(each.value)} by {each.limit}: {each.message}")))
-            for each in others
-        ]
     return lines
 
 
@@ -361,7 +357,7 @@ def _learned(e: Explanation, state: ControllerState) -> list[tuple[str, str]]:
     """Describe what the operator has measured about the service."""
     startup, footprint = state.startup, state.footprint
     default = "" if startup.seen_at else " (assumed; no pod start has been measured yet)"
-    rows = list(unseen_calls_rows(state.capacity, {each.limit for each in e.limits or ()}))
+    rows = list(unseen_calls_rows(state.capacity, {each["limit"] for each in e.limits or ()}))
     rows.append(("Memory per run", _run_memory(footprint.run_bytes)))
     if footprint.run_bytes and footprint.excess_bytes >= max(footprint.run_bytes, _MIN_SPIKE_BYTES):
         rows.append(("Memory spike", f"up to {format_bytes(footprint.excess_bytes)} more than expected in one pod"))
@@ -370,8 +366,7 @@ def _learned(e: Explanation, state: ControllerState) -> list[tuple[str, str]]:
         rows.append(("Worker cap", f"{int(state.pod_limit.max_workers)} per pod, {why}"))
     if state.routing.stranded_share >= SEPARATE_QUEUES:
         rows.append(("Routing", "runs queue at one pod while others have idle workers, so each pod gets more headroom"))
-    reported = next((each.value for each in e.signals if each.name == SignalName.WORKER_LIMIT), None)
-    workers = (state.settings and state.settings.workers) or int(float(reported or 0))
+    workers = _applied_workers(state, e.signals)
     return [*capacity_rows(state, e.effective, workers), *rows, ("Pod startup", f"{startup.seconds:.0f} s{default}")]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import time
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Annotated, Any
 
@@ -41,6 +41,7 @@ from agentscaler_cli.common.formatting import (
     unix,
 )
 from agentscaler_cli.common.operator_records import records
+from agentscaler_cli.inspection.absent_settings import absent_settings, without_absent
 
 _SETTINGS = TypeAdapter(Settings)
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
@@ -103,7 +104,7 @@ def history(
 
 
 def _show(body: dict[str, Any], kept: tuple[dict[str, Any], ...], problem: str, *, show_all: bool, wide: bool) -> None:
-    entries = merged(body, kept)
+    entries = without_absent_settings(body, merged(body, kept))
     shown = entries if show_all else changes(entries)
     if problem:
         console().print(only_status(problem))
@@ -114,6 +115,18 @@ def _show(body: dict[str, Any], kept: tuple[dict[str, Any], ...], problem: str, 
     if hidden := len(entries) - len(shown):
         decisions = counted(hidden, "decision")
         console().print(f"Not shown: {decisions} without a change. Use --all to show everything.", style="dim")
+
+
+def without_absent_settings(body: dict[str, Any], entries: list[Entry]) -> list[Entry]:
+    """Return the entries without the first values of settings that the service does not have."""
+    absent = absent_settings(body)
+    shown = []
+    for entry in entries:
+        hidden = absent - entry.moved_from.keys()
+        moved_to = {setting: value for setting, value in entry.moved_to.items() if setting not in hidden}
+        if summary := without_absent(entry.summary, absent):
+            shown.append(replace(entry, summary=summary, moved_to=moved_to))
+    return shown
 
 
 def changes(entries: list[Entry]) -> list[Entry]:

@@ -1,4 +1,4 @@
-"""The table with which `status` and `explain` begin: each objective, its value, and the operator's response."""
+"""The table of objectives in `status` and `explain`: each objective, its value, and the operator's response."""
 
 from __future__ import annotations
 

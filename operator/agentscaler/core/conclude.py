@@ -70,6 +70,7 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         reason=reason,
         summary=summary,
         needed=proposal.needed,
+        basis=proposal.basis,
         binding_limits=proposal.binding_limits,
         is_count_requested=_is_count_requested(ctx, proposal) or None,
         from_queue=_follows_queue_totals(ctx) or None,

@@ -47,6 +47,7 @@ from agentscaler.core.sizing.idle_workers import idle_worker_limits
 from agentscaler.core.sizing.proposal import Proposal, apply_limits
 from agentscaler.core.sizing.replacement import replace_leaking_pod
 from agentscaler.core.sizing.replicas import compute_replicas
+from agentscaler.core.sizing.rules import Rule
 from agentscaler.core.sizing.stalled_rollout import make_up_for_unavailable
 from agentscaler.core.sizing.workers import compute_workers
 
@@ -68,7 +69,7 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
     proposal = Proposal(ctx.live)
     if ctx.is_stopped:
         why = "the service is scaled to zero, so tuning stops"
-        return conclude(ctx, proposal.set("zero", SettingName.REPLICAS, 0, Reason.SCALED_TO_ZERO, why))
+        return conclude(ctx, proposal.set_replicas("zero", Rule.STOP, 0, Reason.SCALED_TO_ZERO, why))
 
     # Each setting is first sized for the load, and then clamped to these limits, before the next setting uses it.
     limits = all_limits(ctx)

@@ -1,4 +1,4 @@
-"""`status` and `explain` begin with the objectives."""
+"""`status` and `explain` show the objectives."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ STATUS = {
 }
 
 
-def test_explain_begins_with_each_objective_its_value_and_the_response():
+def test_explain_shows_each_objective_its_value_and_the_response():
     body = {"metadata": {"namespace": "agents", "name": "one"}, "status": STATUS}
     lines = printed(explained(from_status(body, missing=""), full=False, now=NOW)).splitlines()
     assert [" ".join(line.split()) for line in lines[2:7]] == [

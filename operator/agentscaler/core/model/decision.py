@@ -89,6 +89,16 @@ class BindingLimit:
 
 
 @dataclass(frozen=True, slots=True)
+class Basis:
+    """The rule that has proposed the replica count. A step records that only if the count changes."""
+
+    rule: str
+    """The label of the rule (see `sizing.rules`)."""
+    message: str
+    """The explanation for the user."""
+
+
+@dataclass(frozen=True, slots=True)
 class Decision:
     """The result of `decide`: the new settings, their explanation, and the state for the next decision."""
 
@@ -144,6 +154,8 @@ class Decision:
     """True if the standby must run. That is the gate that holds requests while the service has no pods."""
     leaving_pod: str | None = None
     """The leaking pod that this scale-in is to remove, instead of the idlest one."""
+    basis: Basis | None = None
+    """Why the replica count was proposed, before any constraint applied; None in the records of older versions."""
 
     @property
     def leaving_pods(self) -> tuple[str, ...]:

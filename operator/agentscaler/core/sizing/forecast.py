@@ -18,9 +18,11 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
+from agentscaler.core.estimators.concurrency.capacity import Source, trusted_runs_with_source
 from agentscaler.core.estimators.memory.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Work
+from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.wording import counted
 from agentscaler.core.sizing import headroom
@@ -78,8 +80,19 @@ def explain_load(ctx: DecisionContext, forecast: Forecast, replicas: int, worker
     load = f"{work.running:.0f} running and {counted(round(work.queued), 'queued run')}"
     if forecast.peak_slots > work.load:  # It can be less, because a queue of short runs needs few workers.
         load += f" ({min(forecast.peak_slots, REPLICA_COUNT_BOUND):.0f} with forecast and headroom)"
+    need = f"{load} need {counted(replicas, 'replica')}"
+    if _is_concurrency_assumed(ctx):
+        return f"{need}, assuming {counted(forecast.effective_concurrency, 'concurrent run')} per pod"
     # A pod can admit more runs than it serves. The message speaks of workers only if the two numbers are the same.
     is_worker_count = workers in {None, forecast.effective_concurrency} and not ctx.has_unknown_capacity
     capacity = counted(forecast.effective_concurrency, "worker" if is_worker_count else "concurrent run")
     suffix = " each" if replicas > 1 else ""
-    return f"{load} need {counted(replicas, 'replica')} with {capacity}{suffix}"
+    return f"{need} with {capacity}{suffix}"
+
+
+def _is_concurrency_assumed(ctx: DecisionContext) -> bool:
+    """Return whether the pods report no worker limit, and neither the user nor a measurement gives their capacity."""
+    if ctx.value(SignalName.WORKER_LIMIT) is not None or ctx.policy.workers.initial is not None:
+        return False
+    trusted = trusted_runs_with_source(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers)
+    return trusted.source is Source.ASSUMED

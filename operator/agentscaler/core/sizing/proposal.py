@@ -19,9 +19,10 @@ from typing import NamedTuple
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
 from agentscaler.core.constraints.limits import Limit
-from agentscaler.core.model.decision import BindingLimit, Step
+from agentscaler.core.model.decision import Basis, BindingLimit, Step
 from agentscaler.core.model.settings import Breaker, Cache, SettingName, Settings, describe, size_of, with_value
 from agentscaler.core.model.values import replace
+from agentscaler.core.sizing.rules import Rule
 
 ROUNDING_ERROR = 1e-9
 """The floating-point error, in replicas, that is ignored. Otherwise 3.0000000000000004 would round up to 4 replicas."""
@@ -36,6 +37,8 @@ class Proposal:
     """Every change to `settings`, oldest first. The summary and `explain` are built from them."""
     needed: int | None = None
     """The replicas that the load needs before any limit applies; None if that is unknown."""
+    basis: Basis | None = None
+    """The rule that has proposed the replicas, with its explanation."""
     limits: tuple[Limit, ...] = ()
     """Limits from the sizing functions, such as stabilization. Those of `constraints.guards` override them."""
     binding_limits: tuple[BindingLimit, ...] = ()
@@ -65,6 +68,11 @@ class Proposal:
             return self
         step = Step(rule, setting, describe(self.settings, setting), describe(settings, setting), reason, message)
         return replace(self, settings=settings, steps=(*self.steps, step))
+
+    def set_replicas(self, label: str, rule: Rule, replicas: int, reason: Reason, message: str) -> Proposal:
+        """Return the proposal with the replicas that a rule asks for. `label` is that of the step, as in `set`."""
+        with_basis = replace(self, basis=Basis(rule.label, message))
+        return with_basis.set(label, SettingName.REPLICAS, replicas, reason, message)
 
 
 class _Clamp(NamedTuple):

@@ -31,6 +31,7 @@ from agentscaler.core.model.observation import RATE_SECONDS
 from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
+from agentscaler.core.sizing.rules import Rule
 
 MIN_OWN_GROWTH = 0.3
 """The share of the leak's predicted growth that a pod's own memory must show before the pod is replaced.
@@ -274,4 +275,6 @@ def override_replicas(proposal: Proposal, replicas: int, why: str) -> Proposal:
         steps=tuple(step for step in proposal.steps if step.setting is not SettingName.REPLICAS),
         binding_limits=tuple(limit for limit in proposal.binding_limits if limit.setting is not SettingName.REPLICAS),
     )
-    return without_replica_steps.set("replace-leaking-pod", SettingName.REPLICAS, replicas, Reason.MEMORY_LEAK, why)
+    return without_replica_steps.set_replicas(
+        "replace-leaking-pod", Rule.LEAK_REPLACEMENT, replicas, Reason.MEMORY_LEAK, why
+    )

@@ -37,6 +37,10 @@ from agentscaler.core.sizing.exploration import trusted_replicas
 from agentscaler.core.sizing.forecast import Forecast, explain_load, load_still_fits, make_forecast
 from agentscaler.core.sizing.other_needs import Need
 from agentscaler.core.sizing.proposal import Proposal, replicas_for
+from agentscaler.core.sizing.rules import Rule
+
+LOAD_RULES = (Rule.LOAD, Rule.EXTERNAL_DEMAND, Rule.WAKE, Rule.BACKGROUND_RUNS)
+"""The rules for the pods' runs and for the external demand. Each has its own reasons."""
 
 
 def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -67,13 +71,17 @@ def _size_for_queue(ctx: DecisionContext, proposal: Proposal, external: Need) ->
     """Follow the broker's queue alone, because the pods export no runs."""
     limits = tuple(stabilization.limits_for_queue(ctx, external.replicas))
     proposal = replace(proposal, needed=external.replicas, limits=limits)
-    return proposal.set("plan", SettingName.REPLICAS, external.replicas, Reason.EXTERNAL_DEMAND, external.why)
+    return proposal.set_replicas("plan", Rule.EXTERNAL_DEMAND, external.replicas, Reason.EXTERNAL_DEMAND, external.why)
 
 
 def _size_for_unknown_load(ctx: DecisionContext, proposal: Proposal, external: Need) -> Proposal:
     """Keep the current count, or raise it for the external demand."""
-    replicas = max(ctx.current.replicas, external.replicas)
-    proposal = proposal.set("plan", SettingName.REPLICAS, replicas, external.reason, external.why)
+    current = ctx.current.replicas
+    if external.replicas and external.replicas >= current:
+        proposal = proposal.set_replicas("plan", _rule_of(external), external.replicas, external.reason, external.why)
+    else:
+        why = "the load is unknown, so the operator proposes the current count"
+        proposal = proposal.set_replicas("plan", Rule.UNKNOWN_LOAD, current, Reason.HOLDING_UNKNOWN, why)
     # Without external demand, the need is unknown (None), and not zero.
     return replace(proposal, needed=external.replicas or None)
 
@@ -87,7 +95,9 @@ def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: Forecast,
     """
     load_need = _load_need(ctx, forecast, external, proposal.settings.workers)
     further_needs = other_needs.current_needs(ctx)
-    need = max([load_need, *further_needs], key=lambda need: need.replicas)  # the first of equal ones
+    needs = {_rule_of(load_need): load_need, **further_needs}
+    rule = max(needs, key=lambda rule: needs[rule].replicas)  # the first of equal ones
+    need = needs[rule]
 
     # The need assumes that a pod can use all of its workers, up to its concurrency ceiling. Two lower bounds are more
     # cautious. The first leaves memory in each pod for an occasional large run. The second gives a pod only about the
@@ -98,11 +108,16 @@ def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: Forecast,
 
     need_with_minimums = max(need.replicas, for_planned_runs, for_trusted_runs)
     limits += stabilization.limits_for_load(ctx, forecast.work, need_with_minimums, forecast.planned_runs_per_pod)
-    highest_other_need = max(external.replicas, for_trusted_runs, *(need.replicas for need in further_needs))
+    highest_other_need = max(external.replicas, for_trusted_runs, *(other.replicas for other in further_needs.values()))
     limits += skipped_scale_out(ctx, forecast, highest_other_need)
 
     proposal = replace(proposal, needed=need.replicas, limits=tuple(limits))
-    return proposal.set("plan", SettingName.REPLICAS, need.replicas, need.reason, need.why)
+    return proposal.set_replicas("plan", rule, need.replicas, need.reason, need.why)
+
+
+def _rule_of(need: Need) -> Rule:
+    """Return the rule behind the need of the pods' runs or of the external demand."""
+    return next((rule for rule in LOAD_RULES if need.reason in rule.reasons), Rule.LOAD)
 
 
 def _load_need(ctx: DecisionContext, forecast: Forecast, external: Need, workers: int | None) -> Need:

@@ -24,7 +24,7 @@ class Rule(Enum):
     Each member has the `reasons` that its decisions can have, and a `remedy` that says what would change its result.
     The docstring below the member tells users what the rule is for.
 
-    Do not rename a member. Its name becomes the label that the documentation shows.
+    Do not rename a member. Its name is the label that the documentation shows and that decision records store.
     """
 
     LOAD = (

@@ -19,9 +19,9 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.demand import queue, sleep
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
+from agentscaler.core.sizing.rules import Rule
 from agentscaler.core.sizing.stabilization import limits_for_queue
 
 _RULE = "rest"
@@ -40,15 +40,15 @@ def propose_zero_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
     sleep_policy = ctx.policy.replicas.sleep
     if sleep_policy is not None:  # The idle time has already passed, so no window applies.
         why = f"the service was unused for {sleep_policy.idle_seconds} s"
-        return replace(proposal, needed=0).set(_RULE, SettingName.REPLICAS, 0, Reason.IDLE, why)
+        return replace(proposal, needed=0).set_replicas(_RULE, Rule.SCALE_TO_ZERO, 0, Reason.IDLE, why)
 
     limits = tuple(limits_for_queue(ctx, need=0)) if _waits_for_stabilization_window(ctx) else ()
     proposal = replace(proposal, needed=0, limits=limits)
     is_queue_worker_with_zero_minimum = queue.idles(ctx)
     if is_queue_worker_with_zero_minimum:
-        return proposal.set(_RULE, SettingName.REPLICAS, 0, Reason.IDLE, "the queue is empty")
+        return proposal.set_replicas(_RULE, Rule.SCALE_TO_ZERO, 0, Reason.IDLE, "the queue is empty")
     why = "the service is idle, and a schedule allows zero replicas"
-    return proposal.set(_RULE, SettingName.REPLICAS, 0, Reason.SCHEDULED, why)
+    return proposal.set_replicas(_RULE, Rule.SCALE_TO_ZERO, 0, Reason.SCHEDULED, why)
 
 
 def _are_pods_idle(ctx: DecisionContext) -> bool:

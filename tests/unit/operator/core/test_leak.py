@@ -243,6 +243,7 @@ def test_decisions_name_the_pod() -> None:
     pod = service.last.state.replacement.pod
     assert service.last.reason is Reason.MEMORY_LEAK
     assert f"pod {pod} leaks memory, so its replacement starts" in service.last.summary
+    assert service.last.basis.rule == "leak-replacement"
     assert until(service, lambda decision: decision.leaving_pod).last.summary.startswith("replicas 3 -> 2")
     assert (service.last.reason, service.last.leaving_pod) == (Reason.MEMORY_LEAK, pod)
 
