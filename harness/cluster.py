@@ -67,7 +67,8 @@ class ControlPlane(Startable, Administrator):
         etcd = etcd or tools.preferred("etcd")
         self._binaries = tools.ensure(*(etcd if name == "etcd" else name for name in tools.CONTROL_PLANE))
         old_etcd = etcd == tools.OLDER["etcd"]
-        self._nodes = [f"node-{number}" for number in range(nodes)]
+        self.pod_startup_seconds = pod_startup_seconds
+        self.nodes = [f"node-{number}" for number in range(nodes)]
         self._resources: dict[tuple[str, str], tuple[str, bool]] = {}  # (version, kind) -> (plural, namespaced)
         self._workspace = Workspace(directory, "cluster")
         port = free_port()
@@ -134,7 +135,7 @@ class ControlPlane(Startable, Administrator):
         self.kubelet = Process(
             [
                 *(sys.executable, "-m", "harness.kubelet", f"--kubeconfig={self._kubeconfig_of('kubelet')}"),
-                *(f"--startup-seconds={pod_startup_seconds}", *self._nodes),
+                *(f"--startup-seconds={pod_startup_seconds}", *self.nodes),
             ],
             self.directory / "logs" / "kubelet.log",
             cwd=ROOT,
@@ -159,7 +160,7 @@ class ControlPlane(Startable, Administrator):
         self._write_kubeconfig(self.kubeconfig, "admin", self.token)
         for user, token in self._tokens.items():
             self._write_kubeconfig(self._kubeconfig_of(user), user, token)
-        for name in self._nodes:
+        for name in self.nodes:
             self._add_node(name)
         for process in (self.controller_manager, self.scheduler, self.kubelet):
             process.start()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 import subprocess
+from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import requests
@@ -15,7 +16,7 @@ from harness.process import REQUEST_SECONDS, START_SECONDS, Process, free_port, 
 from harness.workspace import Workspace
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
 
 NEWER_FLAGS = ("--scrape.discovery-reload-interval=1s",)
@@ -45,6 +46,7 @@ class Prometheus(Startable):
         url: URL of the server.
         process: The server process.
         config: The configuration file. Call ``reload()`` after changing it.
+        takes_samples_while_running: Whether `backfill` needs no restart.
     """
 
     def __init__(
@@ -60,7 +62,8 @@ class Prometheus(Startable):
         program: str = "",
     ) -> None:
         program = program or tools.preferred("prometheus")
-        self._is_older = program == tools.OLDER["prometheus"]
+        is_older = program == tools.OLDER["prometheus"]
+        self.takes_samples_while_running = is_older
         self._workspace = Workspace(directory, "prometheus")
         self.directory = self._workspace.path
         self.config = self.directory / "prometheus.yml"
@@ -76,7 +79,7 @@ class Prometheus(Startable):
                 f"--storage.tsdb.path={self._data}",
                 f"--web.listen-address={address}",
                 "--web.enable-lifecycle",
-                *(OLDER_FLAGS if self._is_older else NEWER_FLAGS),
+                *(OLDER_FLAGS if is_older else NEWER_FLAGS),
                 *extra_flags,
             ],
             self.directory / "logs" / "prometheus.log",
@@ -140,7 +143,7 @@ class Prometheus(Startable):
         Raises:
             ValueError: The text was rejected. The message has the cause.
         """
-        if not self._is_older:
+        if not self.takes_samples_while_running:
             self._create_blocks(openmetrics)
         elif self.process.alive:
             self._write(openmetrics)
@@ -175,6 +178,18 @@ class Prometheus(Startable):
             raise ValueError(f"promtool rejected the samples: {error.stderr}") from None
         if running:
             self.start()
+
+
+@contextmanager
+def backfilled(openmetrics: str) -> Iterator[Prometheus]:
+    """Run a Prometheus that has these samples. Unlike `Prometheus.backfill`, this never starts a server twice."""
+    server = Prometheus()
+    if not server.takes_samples_while_running:
+        server.backfill(openmetrics)
+    with server:
+        if server.takes_samples_while_running:
+            server.backfill(openmetrics)
+        yield server
 
 
 def _configuration(

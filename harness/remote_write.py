@@ -34,6 +34,7 @@ def encode(openmetrics: str) -> bytes:
     return _varint(len(message)) + struct.pack("<BI", 63 << 2, len(message) - 1) + message
 
 
+@lru_cache(maxsize=2**12)  # A test that plays the scraper writes the same series again and again.
 def _labels(series: str) -> bytes:
     found = _SERIES.fullmatch(series)
     if found is None:

@@ -151,7 +151,7 @@ def prometheus() -> Iterator[Prometheus]:
 
 @pytest.fixture
 async def stage(cluster: ControlPlane, namespace: str) -> AsyncIterator[Stage]:
-    """A namespace whose reconcile passes the test runs. The tests in component/process override this fixture."""
+    """A namespace whose reconcile passes the test runs. The tests in operator/app override this fixture."""
     stage = Stage(cluster, namespace)
     yield stage
     await stage.loop._observer.close()

@@ -17,7 +17,7 @@ from agentscaler.operator_settings import MAX_SHARDS
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.chart.helm import RELEASE, Helm, Json, kinds
-from tests.support.chart.rbac import API, SYSTEM, Permission, bound, without
+from tests.support.chart.rbac import API, SYSTEM, Permission, bound, grant, without
 from tests.support.controller.stage import AT_LEAST_TWO, TEMPLATE, Stage
 from tests.support.docs_examples import EXAMPLES
 from tests.support.effort import sampled
@@ -137,7 +137,7 @@ async def test_orphans_are_scaled_and_reowned_if_permitted(cluster: ControlPlane
     def allow(*, take_over: bool) -> None:
         values = {"namespaces": [stage.namespace], "rbac": {"takeOver": take_over}}
         objects = Helm("helm", tmp_path).template(values, namespace=SYSTEM)
-        cluster.apply(list(bound([each for each in objects if each["kind"] == "Role"], "owner")))
+        grant(cluster, [each for each in objects if each["kind"] == "Role"], "owner")
 
     allow(take_over=False)
     stage.apply(tuning={"replicas": {"min": 3, "max": 20}})

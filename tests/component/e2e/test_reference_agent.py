@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
 pytestmark = [
-    pytest.mark.full,  # `make test` exercises this agent through the tests in component/process
+    pytest.mark.full,  # `make test` exercises this agent through the tests in operator/app
     pytest.mark.xdist_group("agents"),
     pytest.mark.sends_requests,
 ]

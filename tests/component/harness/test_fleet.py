@@ -15,7 +15,7 @@ from harness.load import Load
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.upstream import Upstream
 
-pytestmark = pytest.mark.full  # `make test` exercises the fleet through the tests in component/process
+pytestmark = pytest.mark.full  # `make test` exercises the fleet through the tests in operator/app
 
 SCALE = ["--time-scale", "0.05", "--memory-scale", "0.05"]
 SETTINGS = {"name": "settings", "configMap": {"name": "settings"}}

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-import json
-import time
 from collections import Counter
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, cast
 
@@ -13,15 +10,12 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kube.client.paths import DEPLOYMENTS
 from agentscaler.signals.collector import Collector
 from harness.cluster import ControlPlane
-from harness.process import WAIT_TIMEOUT_SECONDS
 from harness.prometheus import Prometheus
 from tests.support.controller.stage import Stage
 from tests.support.signals.exporters import Model, Requests, lines
 from tests.support.signals.stage import server
 
 SCRAPE_SECONDS = 5
-PATIENCE_SECONDS = 1800
-"""How long a condition may take on the stage's clock. Without a gauge or a recent run, a scale-in waits for 960 s."""
 RUN_SECONDS = 4.0
 OBJECTIVES = {"latency": {"quantile": "0.95", "targetMilliseconds": 30000}}
 
@@ -51,12 +45,14 @@ class ScrapedStage(Stage):
 
     Args:
         prometheus: A server that accepts samples while it runs.
+
+    Attributes:
         images: The exporter of each image.
     """
 
-    def __init__(self, cluster: ControlPlane, namespace: str, prometheus: Prometheus, images: dict[str, Model]) -> None:
+    def __init__(self, cluster: ControlPlane, namespace: str, prometheus: Prometheus) -> None:
         self.prometheus = prometheus
-        self.images = images
+        self.images: dict[str, Model] = {}
         self.services: dict[str, Service] = {}
         self.collectors: list[CountingCollector] = []
         super().__init__(cluster, namespace)
@@ -99,21 +95,15 @@ class ScrapedStage(Stage):
         if text:
             self.prometheus.backfill("\n".join([*text, "# EOF", ""]))
 
-    async def tick(self, times: int = 1) -> None:
-        for _ in range(times):
-            self.scrape()
-            self.now -= SCRAPE_SECONDS  # The pass advances the clock itself.
-            await super().tick()
+    async def run_pass(self) -> None:
+        self.scrape()
+        self.now -= SCRAPE_SECONDS  # The pass advances the clock itself.
+        await super().run_pass()
 
-    async def until(self, condition: Callable[[], Any], what: str) -> Any:
-        """Run one pass per decision interval until the condition holds. Only rollouts depend on real time."""
-        real_deadline, deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS, self.now + PATIENCE_SECONDS
-        while not (found := condition()):
-            has_time = self.now < deadline or time.monotonic() < real_deadline
-            assert has_time, f"never saw {what}; status is {json.dumps(self.status())}"
-            self.scrape(2)
-            await self.tick()
-        return found
+    async def _advance(self) -> None:
+        """Run one pass per decision interval."""
+        self.scrape(2)
+        await self.tick()
 
     def _running(self, name: str) -> list[dict[str, Any]]:
         return [pod for pod in self.pods(f"app={name}") if pod["status"].get("phase") == "Running"]

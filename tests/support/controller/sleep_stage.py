@@ -22,7 +22,7 @@ from tests.support.controller.stage import RATES, Stage
 CONTAINER = {"name": "agent", "image": "agent:1", "ports": [{"name": "http", "containerPort": 8000}]}
 TEMPLATE = {"metadata": {"labels": {"app": "bot"}}, "spec": {"containers": [CONTAINER]}}
 IDLE_SECONDS, HOLD_SECONDS = 10, 3600
-"""The clock of the stage outruns the kubelet. With a long hold, a pod is overdue only when a test says so."""
+"""With a long hold, a pod is overdue only when a test says so."""
 
 
 def version(image, *, is_broken=False):

@@ -10,6 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, cast
 
+import pytest
+
 from agentscaler.catalog.inventory import Inventory, Selection
 from agentscaler.controller.loop import Loop
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
@@ -24,11 +26,15 @@ from agentscaler.signals.query.request import SignalRequest
 from agentscaler.stored.decision_records import Records
 from agentscaler.telemetry.metrics import Telemetry
 from harness.cluster import ControlPlane
-from harness.process import WAIT_TIMEOUT_SECONDS
+from harness.process import BACKOFF_FACTOR, MAX_POLL_SECONDS, POLL_SECONDS, WAIT_TIMEOUT_SECONDS
+from tests.support.kube.controllers import pending_work
+from tests.support.kube.snapshot import Snapshot
 from tests.support.kube.watch_stage import catch_up
 
 EVENTS = Resource("", "v1", "events")
 MEBIBYTE = 2**20
+MAX_PASSES = 360
+"""Half an hour on the stage's clock. Without a gauge or a recent run, a scale-in waits for 960 s."""
 READS = {"get", "list", "watch"}
 RATES = (
     SignalName.REQUEST_RATE_60,
@@ -113,13 +119,17 @@ class Agents:
 
 
 class Stage:
-    """One namespace under the operator. Each pass advances its clock by 5 s, regardless of real time."""
+    """One namespace under the operator. Each pass advances its clock by 5 s, regardless of real time.
+
+    A pass starts only when the cluster has finished its reaction to all earlier writes.
+    """
 
     def __init__(self, cluster: ControlPlane, namespace: str) -> None:
         self.cluster = cluster
         self.namespace = namespace
         self.agents = Agents()
         self.now = time.time()
+        self._snapshot = Snapshot(cluster)
         self.apis: list[KubeApi] = []
         self.readers: list[Targets] = []
         self.start()
@@ -155,22 +165,44 @@ class Stage:
         for _ in range(times):
             # Replaces kopf. The list is consistent, so it includes all earlier writes.
             objects = await self.api.list(AGENT_DEPLOYMENTS.path(self.namespace), resource_version="")
-            await catch_up(self.cluster, *self.targets.sources.caches, revision=objects.list_version)
+            await self.wait_for_cluster(objects.list_version)
+            await catch_up(self._snapshot, *self.targets.sources.caches)
             self.store.resync(objects)
-            await self.loop.tick(self.now)
-            await self.loop.finish()
-            self.now += 5
+            await self.run_pass()
+
+    async def run_pass(self) -> None:
+        """Run one pass on what the operator knows now. Unlike `tick`, this does not update its store."""
+        await self.loop.tick(self.now)
+        await self.loop.finish()
+        self.now += 5
 
     async def until(self, condition: Callable[[], Any], what: str) -> Any:
-        """Run passes until the condition holds."""
-        deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
-        while True:
+        """Run passes until the condition holds, and return its value."""
+        for _ in range(MAX_PASSES):
+            await self.wait_for_cluster()
             if found := condition():
                 return found
-            assert time.monotonic() < deadline, f"never saw {what}; status is {json.dumps(self.status(), indent=1)}"
-            await self.tick()
-            # Kubernetes controllers run in real time, so limit the passes per second.
-            await asyncio.sleep(0.15)
+            await self._advance()
+        pytest.fail(f"never saw {what} in {MAX_PASSES} passes; status is {json.dumps(self.status(), indent=1)}")
+
+    async def _advance(self) -> None:
+        """Take one step of `until`."""
+        await self.tick()
+
+    async def wait_for_cluster(self, revision: str = "") -> None:
+        """Wait until the controllers, the scheduler and the kubelet have no work left. The clock stands still.
+
+        Args:
+            revision: The current revision of the cluster, if the caller knows it.
+        """
+        deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
+        pause_seconds = POLL_SECONDS
+        self._snapshot = self._snapshot.moved_to(revision)
+        while work := next(pending_work(self._snapshot, self.namespace), None):
+            assert time.monotonic() < deadline, f"the control plane never finished its work on {work}"
+            await asyncio.sleep(pause_seconds)
+            pause_seconds = min(BACKOFF_FACTOR * pause_seconds, MAX_POLL_SECONDS)
+            self._snapshot = self._snapshot.moved_to()
 
     def apply(self, name: str = "one", **spec: Any) -> None:
         self.cluster.apply(

@@ -18,6 +18,7 @@ from agentscaler.kube.client.election import Election
 from agentscaler.kube.client.leadership import Leadership
 from agentscaler.kube.client.lease import Candidate, Lease, Timings
 from agentscaler.kube.client.paths import CONFIG_MAPS
+from harness.process import WAIT_TIMEOUT_SECONDS
 
 LEASE_SECONDS = 8
 TIMINGS = Timings(LEASE_SECONDS, renew_deadline_seconds=5, retry_seconds=0.02)
@@ -85,7 +86,7 @@ class Server:
 
 
 async def until(condition: Callable[[], bool], what: str) -> None:
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
     while not condition():
         assert time.monotonic() < deadline, f"never saw {what}"
         await asyncio.sleep(0.01)

@@ -15,6 +15,7 @@ from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
+from tests.support.kube.snapshot import Snapshot
 from tests.support.kube.watch_stage import catch_up
 
 TEMPLATE = {
@@ -72,7 +73,7 @@ class World:
         return {record.name: record for record in self.store.snapshot()}
 
     async def live(self, now: float | None = None, **options: Any) -> dict[str, LiveState]:
-        await catch_up(self.cluster, *self.targets.sources.caches)
+        await catch_up(Snapshot(self.cluster), *self.targets.sources.caches)
         records = await self.records()
         lives = await self.targets.list(tuple(records.values()), now=time.time() if now is None else now, **options)
         return {name: lives[record.uid] for name, record in records.items()}

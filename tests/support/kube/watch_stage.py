@@ -7,23 +7,25 @@ import time
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from agentscaler.kube.client.paths import LEASES
+import requests
+
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.watch.cache import Cache
 from agentscaler.kube.watch.reflector import Reflector
-from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS
+from tests.support.kube.snapshot import Snapshot
 
 _current_at: WeakKeyDictionary[Reflector, str] = WeakKeyDictionary()
 """The revision at which each watch was last compared with a LIST. Most passes change nothing, and need no new one."""
 
 
-def is_current(cache: Cache[Any], scope: str, cluster: ControlPlane) -> bool:
-    params = {"labelSelector": cache.kind.labels.text}
-    response = cluster.request("GET", cache.kind.resource.path(scope), params=params)
-    if not response.ok:
+def is_current(cache: Cache[Any], scope: str, snapshot: Snapshot) -> bool:
+    try:
+        found = [each["metadata"] for each in snapshot.items(cache.kind.resource, scope)]
+    except requests.HTTPError:
         return False
-    listed = {(each["namespace"], each["name"]): each for each in (o["metadata"] for o in response.json()["items"])}
+    selected = (each for each in found if cache.kind.labels.matches(each.get("labels", {})))
+    listed = {(each["namespace"], each["name"]): each for each in selected}
     spaces = {name: space for name, space in cache._namespaces.items() if scope in {"", name}}
     entries = {(namespace, name): e for namespace, space in spaces.items() for name, e in space.entries.items()}
     skipped = {(namespace, name) for namespace, space in spaces.items() for name in space.skipped}
@@ -31,22 +33,19 @@ def is_current(cache: Cache[Any], scope: str, cluster: ControlPlane) -> bool:
     return listed.keys() == entries.keys() | skipped and all(same_versions)
 
 
-async def catch_up(cluster: ControlPlane, *caches: Cache[Any], revision: str = "") -> None:
-    """Wait until each watch has delivered all earlier changes, or has failed.
-
-    `revision` is the resourceVersion of any consistent LIST. It changes with every write to the cluster.
-    """
+async def catch_up(snapshot: Snapshot, *caches: Cache[Any]) -> None:
+    """Wait until each watch has delivered all changes up to the snapshot, or has failed."""
     deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
     await asyncio.sleep(0.002)
-    revision = revision or cluster.get(LEASES.path("default"))["metadata"]["resourceVersion"]
     for cache in caches:
         for scope, reflector in list(cache._reflectors.items()):
-            while reflector.error is None and _current_at.get(reflector) != revision:
-                if is_current(cache, scope, cluster):
-                    _current_at[reflector] = revision
+            while reflector.error is None and _current_at.get(reflector) != snapshot.revision:
+                if is_current(cache, scope, snapshot):
+                    _current_at[reflector] = snapshot.revision
                     break
                 await asyncio.sleep(0.002)
                 assert time.monotonic() < deadline, f"the cache of {cache.kind.resource.plural} never caught up"
+                snapshot = snapshot.moved_to()  # The cache may be ahead of it.
 
 
 def failed_watches(targets: Targets) -> list[str]:

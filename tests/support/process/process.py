@@ -15,6 +15,7 @@ from agentscaler.kube.client.permissions import RULES
 from harness.cluster import ControlPlane
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support import ROOT
+from tests.support.chart.rbac import is_allowed
 from tests.support.forked import ForkedProcess
 
 SLOW_SECONDS = WAIT_TIMEOUT_SECONDS
@@ -133,7 +134,7 @@ def until_applied(
     """Wait until the authorizer, which sees roles with a delay, allows exactly these of the operator's permissions."""
     given = {(rule["apiGroups"][0], rule["resources"][0], verb) for rule in rules for verb in rule["verbs"]}
 
-    def is_allowed(group: str, resource: str, verb: str) -> bool:
+    def may(group: str, resource: str, verb: str) -> bool:
         kind, _, subresource = resource.partition("/")
         attributes = {
             "namespace": namespace,
@@ -142,17 +143,13 @@ def until_applied(
             "resource": kind,
             "subresource": subresource,
         }
-        spec = {"user": f"system:serviceaccount:{namespace}:{account}", "resourceAttributes": attributes}
-        body = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}
-        response = cluster.request("POST", "/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
-        response.raise_for_status()
-        return bool(response.json()["status"]["allowed"])
+        return is_allowed(cluster, f"system:serviceaccount:{namespace}:{account}", attributes)
 
     for rule in RULES:
         for verb in rule.verbs:
             permission = (rule.group, rule.resource, verb)
             wait_until(
-                lambda permission=permission: is_allowed(*permission) is (permission in given),
+                lambda permission=permission: may(*permission) is (permission in given),
                 SLOW_SECONDS,
                 f"the rule on {permission}",
             )  # type: ignore[misc]  # a loop's own value

@@ -1,4 +1,4 @@
-"""The operator as a process, with a real API server, Prometheus and agents, for the tests in component/process."""
+"""The operator as a process, with a real API server, Prometheus and agents, for the tests in operator/app."""
 
 from __future__ import annotations
 

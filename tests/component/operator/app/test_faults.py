@@ -13,7 +13,10 @@ from harness.process import wait_until
 from tests.support.process.service import NAMESPACE
 from tests.support.process.stage import BUSY, Stage, growing, staged
 
-pytestmark = pytest.mark.xdist_group("faults")
+pytestmark = [
+    pytest.mark.full,  # `make test` covers restarts and outages on a simulated clock, in operator/controller
+    pytest.mark.xdist_group("faults"),
+]
 
 KILLS = 5
 MIN_LIFE_SECONDS, MAX_LIFE_SECONDS = 0.5, 3.0
@@ -24,7 +27,6 @@ def stage(cluster: ControlPlane) -> Iterator[Stage]:
     yield from staged(cluster)
 
 
-@pytest.mark.full
 def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Stage) -> None:
     service = growing(stage, "spiky")
     service.until_serving()

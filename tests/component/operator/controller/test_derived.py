@@ -8,7 +8,6 @@ import pytest
 
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.collector import Collector
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.prometheus import Prometheus
 from tests.support.controller.stage import Stage
 from tests.support.signals import stage as signals_stage
@@ -23,8 +22,7 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
 ) -> None:
     stage.apply(framework="opentelemetry", replicas=3, tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 20}})
     await stage.until(lambda: len(stage.pods()) == 3, "three pods")
-    # Each tick advances the stage's time, so ticking while slow pods start would let the operator scale in.
-    wait_until(lambda: len(ready(stage)) == 3, WAIT_TIMEOUT_SECONDS, "three ready pods")
+    assert len(ready(stage)) == 3
     *known, young = ready(stage)
     series = signals_stage.Stage(stage.now)
     for name in (*known, young):
@@ -38,7 +36,6 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
     stage.agents = cast("Any", signals)
     stage.start()
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
-    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
     assert [pod["metadata"]["name"] for pod in stage.pods()] == [young]
     await signals.close()
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from dataclasses import replace
 from typing import Any
 
@@ -11,12 +10,8 @@ import yaml
 from typer.testing import CliRunner
 
 from agentscaler.catalog.exporters import SHAPE
-from agentscaler.controller.observe import discovery, wrong_framework
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS
 from agentscaler_cli.commands import app
-from harness import tools
-from harness.cluster import ControlPlane
-from harness.prometheus import Prometheus
 from tests.support.controller.scraped import ScrapedStage
 from tests.support.signals import exporters
 
@@ -41,15 +36,9 @@ IMAGES: dict[str, exporters.Model] = {
 
 
 @pytest.fixture
-async def stage(cluster: ControlPlane, namespace: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ScrapedStage]:
-    for module in (discovery, wrong_framework):
-        monkeypatch.setattr(module, "PATIENCE_SECONDS", 120.0)
-    with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
-        made = ScrapedStage(cluster, namespace, prometheus, IMAGES)
-        yield made
-        made.close()
-        for collector in made.collectors:
-            await collector.close()
+def stage(scraped_stage: ScrapedStage) -> ScrapedStage:
+    scraped_stage.images |= IMAGES
+    return scraped_stage
 
 
 async def serve(stage: ScrapedStage, image: str, **options: Any) -> None:

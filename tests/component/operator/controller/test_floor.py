@@ -2,16 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
 from dataclasses import replace
 
 import pytest
 
-from agentscaler.controller.observe import discovery, wrong_framework
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
-from harness import tools
-from harness.cluster import ControlPlane
-from harness.prometheus import Prometheus
 from tests.support.controller.scraped import ScrapedStage
 from tests.support.signals import exporters
 
@@ -37,15 +32,9 @@ IMAGES: dict[str, exporters.Model] = {"stream": stream, "flask": with_unknown_ga
 
 
 @pytest.fixture
-async def stage(cluster: ControlPlane, namespace: str, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[ScrapedStage]:
-    for module in (discovery, wrong_framework):
-        monkeypatch.setattr(module, "PATIENCE_SECONDS", 120.0)
-    with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
-        made = ScrapedStage(cluster, namespace, prometheus, IMAGES)
-        yield made
-        made.close()
-        for collector in made.collectors:
-            await collector.close()
+def stage(scraped_stage: ScrapedStage) -> ScrapedStage:
+    scraped_stage.images |= IMAGES
+    return scraped_stage
 
 
 async def adopt(stage, image, rate):
@@ -55,34 +44,30 @@ async def adopt(stage, image, rate):
     stage.adopt("one", tuning=TUNING)
 
 
-def condition(stage, kind):
-    return next((each for each in stage.status().get("conditions", ()) if each["type"] == kind), {})
-
-
 def replicas(stage):
     return stage.deployment()["spec"]["replicas"]
 
 
 async def until_floor_holds(stage):
-    await stage.until(lambda: condition(stage, "ScalingLimited").get("reason") == "NoRunsYet", "the floor")
+    await stage.until(lambda: stage.condition("ScalingLimited").get("reason") == "NoRunsYet", "the floor")
     assert replicas(stage) == FOUND
 
 
 async def test_a_timer_that_stops_early_keeps_the_pods_until_whole_runs_are_named(stage):
     await adopt(stage, "stream", rate=0.8)
     await until_floor_holds(stage)
-    assert "Requests take about 0.08 s" in condition(stage, "ScalingLimited")["message"]
+    assert "Requests take about 0.08 s" in stage.condition("ScalingLimited")["message"]
     status = stage.status()
     assert (status["diagnosis"], status["lastDecision"]["reason"]) == ("WorkNotVisible", "NoRunsYet")
     assert (stage.conditions()["Ready"], stage.conditions()["ObjectivesMet"]) == ("True", "Unknown")
     assert status["memory"]["core"]["found_replicas"] == FOUND
-    assert "spec.signals.overrides.requests" in condition(stage, "ObjectivesMet")["message"]
+    assert "spec.signals.overrides.requests" in stage.condition("ObjectivesMet")["message"]
 
     whole_runs = {"metric": "chat_seconds", "kind": "Histogram"}
     overrides = dict.fromkeys(("requests", "duration", "latency"), whole_runs)
     stage.adopt("one", tuning=TUNING, signals={"overrides": overrides})
     await stage.until(lambda: replicas(stage) < FOUND, "a scale-in")
-    assert condition(stage, "ObjectivesMet")["reason"] != "NoRunsYet"
+    assert stage.condition("ObjectivesMet")["reason"] != "NoRunsYet"
     assert stage.status()["memory"]["core"]["has_seen_run"]
 
 
@@ -105,11 +90,11 @@ async def test_completions_that_stop_keep_the_pods_until_a_gauge_shows_that_none
     await stage.tick(3)
     before = replicas(stage)
     stage.services["one"].rate = 0.0
-    await stage.until(lambda: condition(stage, "ScalingLimited").get("reason") == "WorkNotVisible", "the hold")
+    await stage.until(lambda: stage.condition("ScalingLimited").get("reason") == "WorkNotVisible", "the hold")
     held_at = stage.now
     assert replicas(stage) >= before >= FOUND
     assert stage.conditions()["ObjectivesMet"] == "Unknown"
-    assert "spec.signals.overrides.inFlight" in condition(stage, "ObjectivesMet")["message"]
+    assert "spec.signals.overrides.inFlight" in stage.condition("ObjectivesMet")["message"]
 
     stage.adopt("one", tuning=TUNING, signals={"overrides": {"inFlight": {"metric": "open_chats", "kind": "Gauge"}}})
     await stage.until(lambda: replicas(stage) == 1, "a scale-in")

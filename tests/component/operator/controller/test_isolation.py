@@ -30,6 +30,7 @@ from harness.prometheus import Prometheus
 from tests.support.api.corpus import CASES
 from tests.support.controller.stage import Stage
 from tests.support.effort import sampled
+from tests.support.kube.snapshot import Snapshot
 from tests.support.kube.watch_stage import catch_up
 from tests.support.signals.stage import server
 
@@ -167,7 +168,7 @@ class Tenants:
     async def tick(self) -> None:
         stage = self.stage
         lists = [await stage.api.list(AGENT_DEPLOYMENTS.path(x), resource_version="") for x in self.targets.namespaces]
-        await catch_up(stage.cluster, *self.targets.sources.caches, revision=lists[-1].list_version)
+        await catch_up(Snapshot(stage.cluster, lists[-1].list_version), *self.targets.sources.caches)
         heartbeat = asyncio.create_task(self._beat())
         await asyncio.sleep(0)
         stage.store.resync([each for found in lists for each in found])

@@ -16,8 +16,6 @@ from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.signals.collector import Collector
 from agentscaler.stored import stored_state
 from agentscaler.stored.decision_records import from_json
-from harness import tools
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.prometheus import Prometheus
 from tests.support.controller.stage import MEBIBYTE, Stage
 from tests.support.signals import stage as signals_stage
@@ -77,6 +75,7 @@ class Service:
     async def run_until(self, condition: Callable[[], object], seconds: int) -> None:
         """Run one decision every 30 s of the stage's clock."""
         for _ in range(seconds // 30):
+            await self.stage.wait_for_cluster()
             self.stage.now += 25
             self.scrape()
             await self.stage.tick()
@@ -86,13 +85,11 @@ class Service:
 
 
 @pytest.fixture
-async def service(stage: Stage) -> AsyncIterator[Service]:
-    # The older Prometheus takes samples without a restart. The clock starts early, so that none is from the future.
-    stage.now -= 3600
-    with Prometheus(program=tools.quickest("prometheus")) as prometheus:
-        service = Service(stage, prometheus)
-        yield service
-        await service.collector.close()
+async def service(stage: Stage, shared_prometheus: Prometheus) -> AsyncIterator[Service]:
+    stage.now -= 3600  # The clock starts early, so that no sample is from the future.
+    service = Service(stage, shared_prometheus)
+    yield service
+    await service.collector.close()
 
 
 @pytest.mark.full
@@ -114,7 +111,8 @@ async def test_leaking_pod_is_reported_and_then_replaced_across_restarts(service
     await service.run_until(lambda: replicas() == 3, 600)
     assert stage.status()["lastDecision"]["reason"] == "MemoryLeak"
     service.restart()
-    wait_until(lambda: len(service.ready()) == 3, WAIT_TIMEOUT_SECONDS, "the replacement")
+    await stage.wait_for_cluster()
+    assert len(service.ready()) == 3
     (new,) = service.names() - {service.leaking, healthy}
 
     await stage.until(lambda: service.scrape() and replicas() == 2, "the scale-in")

@@ -10,9 +10,8 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, SERVICES
 from agentscaler.kube.watch.store import project
 from agentscaler_cli.inject.gate_patch import gate_patch
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.chart.helm import Helm
-from tests.support.chart.rbac import SYSTEM, Permission, bound, without
+from tests.support.chart.rbac import SYSTEM, Permission, grant, without
 from tests.support.controller.gated import with_a_port
 from tests.support.controller.stage import AT_LEAST_TWO, Stage
 
@@ -80,11 +79,8 @@ async def test_missing_permission_is_reported_and_does_not_stop_scaling(stage: S
     stage.cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": SYSTEM}})
     objects = Helm("helm", tmp_path).template({"namespaces": [stage.namespace]}, namespace=SYSTEM)
     roles = [each for each in objects if each["kind"] == "Role"]
-    stage.cluster.apply(list(bound([without(role, Permission("", "services", "create")) for role in roles], "peers")))
-    kubeconfig = stage.cluster.user_kubeconfig(SYSTEM, "peers")
-    may_list = ("auth", "can-i", "list", "pods", f"--as=system:serviceaccount:{SYSTEM}:peers", "-n", stage.namespace)
-    wait_until(lambda: stage.cluster.kubectl(*may_list, check=False).returncode == 0, WAIT_TIMEOUT_SECONDS, "the role")
-    stage.start(kubeconfig)
+    grant(stage.cluster, [without(role, Permission("", "services", "create")) for role in roles], "peers")
+    stage.start(stage.cluster.user_kubeconfig(SYSTEM, "peers"))
     stage.agents.values |= CONNECTED
     stage.apply(template=with_a_port(), gate=SHARED, tuning=AT_LEAST_TWO)
     assert 'resources ["services"], verbs ["create"]' in await reported(stage, "PeerServiceForbidden")
@@ -92,7 +88,7 @@ async def test_missing_permission_is_reported_and_does_not_stop_scaling(stage: S
     assert stage.deployment()["spec"]["replicas"] == 2
     assert "PeerServiceForbidden" in dict(stage.events())
 
-    stage.cluster.apply(list(bound(roles, "peers")))
+    grant(stage.cluster, roles, "peers")
     await reported(stage, "PeersConnected")
     switch_off(stage)
     await stage.until(lambda: not service(stage), "the deletion, with the chart's permissions")

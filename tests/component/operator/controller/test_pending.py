@@ -11,7 +11,6 @@ from agentscaler.controller.decide import decisions
 from agentscaler.core.decide import decide as core_decide
 from agentscaler.core.model.decision import Decision
 from agentscaler.kube.client.paths import PODS
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.controller.stage import TEMPLATE, Stage
 
 
@@ -35,5 +34,5 @@ async def test_pending_pods_go_first_and_wait_for_nothing(stage: Stage, monkeypa
     monkeypatch.setattr(decisions, "decide", fewer_pods_with_more_workers)
     await stage.tick()
     assert stage.deployment()["spec"]["replicas"] == 1
-    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod")
-    assert stage.pods()[0]["metadata"]["name"] == ready
+    await stage.wait_for_cluster()
+    assert [pod["metadata"]["name"] for pod in stage.pods()] == [ready]

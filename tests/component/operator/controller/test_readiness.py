@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, PODS
+from harness.administrator import is_true
+from harness.kubelet_status import STARTUP_ANNOTATION
 from tests.support.controller.stage import TEMPLATE, Stage
 
 MANUAL = {"replicas": {"mode": "Off"}}
@@ -12,11 +14,9 @@ async def test_pending_pods_are_shown_by_kubectl_get_and_in_a_condition(stage: S
     stage.apply(replicas=2, tuning=MANUAL)
     await stage.settle()
     stage.apply(replicas=2, tuning=MANUAL, template={"spec": {**TEMPLATE["spec"], "nodeSelector": {"is": "nowhere"}}})
-
-    def row() -> list[str]:
-        return stage.cluster.kubectl("get", "agd", "--no-headers", "-n", stage.namespace).stdout.split()[1:6]
-
-    await stage.until(lambda: row() == ["True", "Available", "3", "2", "PodsNotComing"], "the Pending pod")
+    await stage.until(lambda: stage.condition("Stalled")["reason"] == "PodsNotComing", "the Pending pod")
+    row = stage.cluster.kubectl("get", "agd", "--no-headers", "-n", stage.namespace).stdout.split()
+    assert row[1:6] == ["True", "Available", "3", "2", "PodsNotComing"]
     assert "Unschedulable" in stage.condition("Stalled")["message"]
 
 
@@ -25,9 +25,15 @@ async def test_rollout_and_scale_in_keep_the_service_ready(stage: Stage) -> None
     await stage.settle()
     ready = stage.condition("Ready")
     containers = [{**TEMPLATE["spec"]["containers"][0], "image": "agent:2"}]
-    starts_slowly = {"annotations": {"agentscaler.dev/start-up-seconds": "1"}}
-    for change in ({"template": {"metadata": starts_slowly, "spec": {"containers": containers}}}, {"replicas": 1}):
-        stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": change})
-        await stage.settle()
+    path = AGENT_DEPLOYMENTS.path(stage.namespace, "one")
+    starts_slowly = {"annotations": {STARTUP_ANNOTATION: "1000000"}}
+    stage.merge(path, {"spec": {"template": {"metadata": starts_slowly, "spec": {"containers": containers}}}})
+    for _ in range(3):
+        await stage.tick(2)  # The second pass sees the pod that is starting.
+        (starting,) = (pod["metadata"]["name"] for pod in stage.pods() if not is_true(pod, "Ready"))
+        stage.merge(PODS.path(stage.namespace, starting), {"metadata": {"annotations": {STARTUP_ANNOTATION: "0"}}})
+    await stage.settle()
+    stage.merge(path, {"spec": {"replicas": 1}})
+    await stage.settle()
     assert [pod["spec"]["containers"][0]["image"] for pod in stage.pods()] == ["agent:2"]
     assert stage.condition("Ready")["lastTransitionTime"] == ready["lastTransitionTime"]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
 import pytest
@@ -21,8 +20,8 @@ from agentscaler.kube.client.paths import (
     Access,
 )
 from agentscaler.stored.decision_records import from_json
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
-from tests.support.controller.stage import AT_LEAST_TWO, RATES, Stage
+from tests.support.controller.stage import AT_LEAST_TWO, MAX_PASSES, RATES, Stage
+from tests.support.kube.snapshot import Snapshot
 from tests.support.kube.watch_stage import catch_up
 
 
@@ -194,8 +193,7 @@ async def test_scale_in_removes_the_idle_pods(stage: Stage) -> None:
     busy = names[1]
     stage.agents.in_flight = {name: 5.0 if name == busy else 0.0 for name in names}
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
-    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
-    assert stage.pods()[0]["metadata"]["name"] == busy
+    assert [pod["metadata"]["name"] for pod in stage.pods()] == [busy]
     stage.agents.in_flight = {busy: 1.0}
     await stage.settle()
     await stage.tick(2)
@@ -207,12 +205,13 @@ async def test_scale_in_is_not_applied_if_the_watch_has_missed_an_edit(stage: St
     await quiet(stage, 3)
     stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"tuning": {"replicas": {"min": 3}}}})
-    conflicts, deadline = stage.api.failures["Conflict"], time.monotonic() + WAIT_TIMEOUT_SECONDS
-    while not any("controller.kubernetes.io/pod-deletion-cost" in str(pod) for pod in stage.pods()):
-        assert time.monotonic() < deadline, "no scale-in was prepared"
-        await stage.loop.tick(stage.now)  # unlike `stage.tick`, this does not update the store
-        await stage.loop.finish()
-        stage.now += 5
+    conflicts = stage.api.failures["Conflict"]
+    for _ in range(MAX_PASSES):
+        await stage.run_pass()
+        if any("controller.kubernetes.io/pod-deletion-cost" in str(pod) for pod in stage.pods()):
+            break
+    else:
+        pytest.fail("no scale-in was prepared")
     assert stage.api.failures["Conflict"] > conflicts
     assert stage.deployment()["spec"]["replicas"] == 3
 
@@ -224,8 +223,7 @@ async def test_users_deletion_cost_takes_precedence(stage: Stage) -> None:
     stage.merge(first, {"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": str(-(2**31))}}})
     stage.agents.in_flight = dict.fromkeys(names, 0.0) | {names[0]: 5.0, names[-1]: 1.0}
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 1, "one replica")
-    wait_until(lambda: len(stage.pods()) == 1, WAIT_TIMEOUT_SECONDS, "one pod left")
-    assert stage.pods()[0]["metadata"]["name"] == names[-1]
+    assert [pod["metadata"]["name"] for pod in stage.pods()] == [names[-1]]
 
 
 async def test_zero_replicas_apply_without_metrics(stage: Stage) -> None:
@@ -291,8 +289,8 @@ async def test_count_is_not_written_if_its_reason_has_gone_since_the_read(
         else:
             spec = {"maxReplicas": 1, "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}}
             hpa = {"metadata": {"name": "hpa"}, "spec": spec}
-            made = await stage.api.create(HORIZONTAL_POD_AUTOSCALERS.path(stage.namespace), hpa, field_manager="user")
-            await catch_up(stage.cluster, *stage.targets.sources.caches, revision=made["metadata"]["resourceVersion"])
+            await stage.api.create(HORIZONTAL_POD_AUTOSCALERS.path(stage.namespace), hpa, field_manager="user")
+            await catch_up(Snapshot(stage.cluster), *stage.targets.sources.caches)
         return await inspect(*given)
 
     with monkeypatch.context() as patch:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 from contextlib import ExitStack
 
@@ -11,7 +10,6 @@ import pytest
 from agentscaler.kube.client.paths import POD_DISRUPTION_BUDGETS, PODS, REPLICA_SETS, SERVICES
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL
 from harness.kubelet_status import STARTUP_ANNOTATION
-from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.controller.sleep_stage import HOLD_SECONDS, TEMPLATE, Sleeper, version
 
 FAILED = ("False", "WakeFailed")
@@ -76,7 +74,7 @@ async def test_the_old_version_of_an_adopted_deployment_gets_its_share_of_a_burs
     service.gates.request, service.gates.runs = "POST /run", 40
     await service.until(lambda: old_replicas(stage), "the old version")
     assert service.replicas() == 1
-    wait_until(lambda: stage.deployment()["status"]["replicas"] == 2, WAIT_TIMEOUT_SECONDS, "both versions")
+    assert stage.deployment()["status"]["replicas"] == 2, "both versions"
     await service.until(lambda: service.replicas() == 3 and old_replicas(stage) > 1, "more pods of the old version")
 
 
@@ -84,10 +82,7 @@ async def test_the_old_version_of_an_adopted_deployment_serves_after_its_object_
     service = await Sleeper(stage, adopted=True).sleep()
     deploy_broken(service, 2)
     stage.cluster.request("DELETE", service.path).raise_for_status()
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while not service.serving() or service.label():
-            await stage.tick()
-            await asyncio.sleep(0.15)
+    await stage.until(lambda: service.serving() and not service.label(), "a pod of the old version")
     assert old_replicas(stage) == 1
 
 
@@ -205,7 +200,8 @@ async def test_an_evicted_standby_is_dismissed_only_if_no_other_pod_can_make_roo
     if most_pods == 1:
         assert await service.until(lambda: service.gates.dismissed, "the dismissal") == {pod["metadata"]["uid"]}
     else:
-        wait_until(lambda: service.pods(standby=True), WAIT_TIMEOUT_SECONDS, "the successor")
+        await stage.wait_for_cluster()
+        assert service.pods(standby=True), "the successor"
         service.gates.request = "POST /run"
         await service.until(lambda: not service.replicas("one-standby"), "the stop of the successor")
         assert not service.gates.dismissed

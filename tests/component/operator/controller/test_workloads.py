@@ -17,6 +17,8 @@ from agentscaler_cli.common.cluster import Cluster
 from agentscaler_cli.simulation.backtest_service import service
 from tests.support.chart.helm import Helm
 from tests.support.controller.stage import RATES, Stage
+from tests.support.kube.watch_stage import failed_watches
+from tests.support.kube.watching import until
 from tests.support.kube.workloads import STATEFUL_SETS, Pools, built_in
 from tests.support.process.process import allow
 
@@ -178,6 +180,7 @@ async def test_missing_permission_names_the_helm_value_that_grants_it(stage: Sta
     )
     assert replicas(stage) == 1
     allow(stage.cluster, stage.namespace, rules("statefulsets.apps", "replicationcontrollers"))
+    await until(lambda: not failed_watches(stage.targets), "the watch of the StatefulSets")
     await stage.until(lambda: replicas(stage) == 2, "the scale-out, without a restart")
 
 

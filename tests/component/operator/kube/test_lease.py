@@ -11,12 +11,13 @@ from typing import Any
 
 import pytest
 
+from agentscaler.kube.client.api import MERGE
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, LEASES
 from agentscaler.kube.client.permissions import LEASE_RULE
 from harness.cluster import ControlPlane
 from harness.process import wait_until
 from tests.support.kube.api_recorder import Recorder
-from tests.support.kube.electing import LEASE_SECONDS, electing
+from tests.support.kube.electing import LONG_LEASE_SECONDS, SHORT_LEASE_SECONDS, electing
 from tests.support.process.process import SLOW_SECONDS, Running, agent, allow, as_rbac, exists, running
 
 pytestmark = pytest.mark.xdist_group("lease")
@@ -58,6 +59,7 @@ class Pair:
     def __init__(self, cluster: ControlPlane, namespace: str, directory: Path, stack: ExitStack) -> None:
         self._cluster, self._namespace, self._directory, self._stack = cluster, namespace, directory, stack
         self.recorders: dict[str, Recorder] = {}
+        self.lease_seconds = SHORT_LEASE_SECONDS
 
     def start(self, name: str, program: str = "") -> Running:
         directory = self._directory / name
@@ -69,7 +71,7 @@ class Pair:
                 recorder.kubeconfig,
                 "-n",
                 self._namespace,
-                environ=electing(self._namespace),
+                environ=electing(self._namespace, self.lease_seconds),
                 program=program,
             )
         )
@@ -104,6 +106,7 @@ def pair(cluster: ControlPlane, namespace: str, tmp_path: Path) -> Iterator[Pair
 def test_standby_writes_nothing_and_takes_over_from_a_killed_leader(
     cluster: ControlPlane, namespace: str, pair: Pair
 ) -> None:
+    pair.lease_seconds = LONG_LEASE_SECONDS
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second = pair.start("second")
@@ -116,10 +119,12 @@ def test_standby_writes_nothing_and_takes_over_from_a_killed_leader(
     assert pair.recorders["second"].writes == []
     assert second.get(f"/records?namespace={namespace}&name=one").status_code == 503
     held = lease(cluster, namespace)["spec"]
-    assert held["leaseDurationSeconds"] == LEASE_SECONDS
+    assert held["leaseDurationSeconds"] == LONG_LEASE_SECONDS
 
     first.process.kill()
-    # The takeover time is asserted on kind, where other tests do not load the machine.
+    # The standby waits for the duration that the Lease states. The takeover time is asserted on kind.
+    shortened = {"spec": {"leaseDurationSeconds": 1}}
+    cluster.request("PATCH", LEASES.path(namespace, "agentscaler"), shortened, MERGE).raise_for_status()
     wait_until(lambda: leads(second) and has_ticked(second), SLOW_SECONDS, "the standby's first tick")
     after = lease(cluster, namespace)["spec"]
     assert after["holderIdentity"] != held["holderIdentity"]
@@ -129,6 +134,7 @@ def test_standby_writes_nothing_and_takes_over_from_a_killed_leader(
 
 
 def test_only_a_terminated_leader_releases_the_lease_and_it_hands_over_at_once(pair: Pair) -> None:
+    pair.lease_seconds = LONG_LEASE_SECONDS
     first = pair.start("first")
     wait_until(lambda: leads(first), SLOW_SECONDS, "a leader")
     second, third = pair.start("second"), pair.start("third")
@@ -235,7 +241,7 @@ def test_leader_steps_down_during_an_api_server_outage_and_recovers(
 def test_missing_lease_permission_exits_with_the_rule_to_add(
     cluster: ControlPlane, namespace: str, tmp_path: Path
 ) -> None:
-    # test_chart_rbac covers each of the Lease permissions.
+    # chart/test_rbac.py covers each of the Lease permissions.
     rule = {"apiGroups": [LEASE_RULE.group], "resources": [LEASE_RULE.resource], "verbs": ["get", "create"]}
     kubeconfig = allow(cluster, namespace, [*as_rbac(), rule])
     with running(tmp_path, kubeconfig, "-n", namespace, environ=electing(namespace)) as operator:

@@ -23,6 +23,7 @@ from agentscaler.kube.watch.stream import Watcher
 from harness.cluster import ControlPlane
 from tests.support.kube import api_recorder
 from tests.support.kube.api_recorder import Fault, Recorder
+from tests.support.kube.snapshot import Snapshot
 from tests.support.kube.watch_stage import catch_up
 from tests.support.kube.watching import Link, agent, through, until
 from tests.support.process.process import allow
@@ -128,7 +129,7 @@ async def test_selectors_may_overlap_and_follow_label_changes(
     assert [current(cache, query) for query in queries] == [["1", "2"], ["1"], ["2"]]
     cache.release(queries[0], "user")
     put(cluster, namespace, "one", "1", app="a", tier="db")
-    await catch_up(cluster, cache)
+    await catch_up(Snapshot(cluster), cache)
     assert [current(cache, query) for query in queries] == [None, [], ["1", "2"]]
 
 
@@ -142,7 +143,7 @@ async def test_slow_read_does_not_bring_back_a_deleted_object(
     async def overtaken(*args: Any, **options: Any) -> Any:
         listing = await original(*args, **options)
         delete(cluster, namespace, "doomed")
-        await catch_up(cluster, cache)
+        await catch_up(Snapshot(cluster), cache)
         return listing
 
     monkeypatch.setattr(api, "list", overtaken)

@@ -20,7 +20,7 @@ from agentscaler.signals.cohort_reader import MAX_WINDOWS
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query import moving_pods
 from agentscaler.signals.query.cohorts import LOG_SPEED
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.fake import UID, Fake, Handler, answering
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
@@ -176,9 +176,7 @@ def url() -> Iterator[str]:
     stage.step_seconds = 15  # The other scrapes of this pod have another interval and phase.
     add_pod(stage, pod_name("doubled"), first=PAST - 2, job="other")
     add_pod(stage, pod_name("doubled"), first=PAST - 9, prometheus_replica="b")
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

@@ -9,7 +9,7 @@ import pytest_asyncio
 
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.query.containers import MAX_NAMES
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.pitfalls import pod
 from tests.support.signals.stage import NOW, Stage, collector, request
 
@@ -70,9 +70,7 @@ def url() -> Iterator[str]:
     for name in ("team-reindex-x7k2p", "team-cdc-x7k2p", "team-29567890-x7k2p", "team-0", "team-7f9c6d8b5-debug"):
         stage.agent(name, in_flight=100)
         stage_containers(stage, name, agent=6.0)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

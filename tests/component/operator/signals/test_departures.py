@@ -11,7 +11,7 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, REMEMBERED_SECONDS, Departures
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.pitfalls import pod, stage_silent_pod
 from tests.support.signals.stage import NOW, Stage, collector, request
 
@@ -27,9 +27,7 @@ def url() -> Iterator[str]:
     stage.agent(STAYING, in_flight=6)
     stage.agent(DRAINING, in_flight=2)
     stage_silent_pod(stage, SILENT, up_until=20)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

@@ -17,7 +17,7 @@ from agentscaler.frameworks.unmatched import unmatched
 from agentscaler.policy.mapping import METRICS_ONLY, FoundMetrics, with_metrics
 from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import SignalRequest, metric_of, overrides_of
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.api.corpus import owned
 from tests.support.signals import exporters
 from tests.support.signals.exporters import Requests
@@ -103,9 +103,7 @@ def url() -> Iterator[str]:
         ).items():
             target = {"namespace": "agents", "pod": pod_name(name), "job": "agents", "instance": name}
             text += exporters.lines(model(completed, GAUGE), target, NOW - 600 + seconds)
-    prometheus = Prometheus()
-    prometheus.backfill("\n".join([*text, "# EOF", ""]))
-    with prometheus:
+    with backfilled("\n".join([*text, "# EOF", ""])) as prometheus:
         yield prometheus.url
 
 

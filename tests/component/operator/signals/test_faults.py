@@ -94,20 +94,22 @@ async def test_oversized_response_is_an_error(fake: Fake) -> None:
 
 @pytest.mark.parametrize("pieces", [0, 1, 100], ids=["silent", "stalling", "dripping"])
 async def test_slow_server_times_out(fake: Fake, pieces: int) -> None:
+    sent = 0
+
     async def slow(received: web.Request) -> web.StreamResponse:
+        nonlocal sent
         response = web.StreamResponse()
         if pieces:
             await response.prepare(received)
             for _ in range(pieces):
                 await response.write(b" " * 300_000)
+                sent += 1
                 await asyncio.sleep(0.1)
-        await asyncio.sleep(10)
+        await asyncio.Event().wait()  # The response never ends.
         return response
 
-    loop = asyncio.get_running_loop()
-    began = loop.time()
     observation = await once(fake, slow, timeout_seconds=0.5)
-    assert loop.time() - began < 9, "the server itself would have taken longer"
+    assert sent < 90, "the timeout limits the whole response, and not each piece"
     assert_unknown(observation, Reason.QUERY_FAILED)
     assert observation.problems[0][1] == (
         "Prometheus server main: no response within 0.5 s. Check the load on the server, or raise its timeoutSeconds."

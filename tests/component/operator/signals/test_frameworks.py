@@ -12,7 +12,7 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.query.plan import MAX_QUERIES, plan
 from agentscaler.signals.query.request import Override
-from harness.prometheus import Prometheus
+from harness.prometheus import Prometheus, backfilled
 from tests.support.signals.stage import NOW, Stage, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
@@ -86,9 +86,7 @@ def prometheus_of_frameworks() -> Iterator[Prometheus]:
         ("ConcurrentRequests", 6),
     ):
         stage.gauge(name, value, at)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus
 
 

@@ -10,7 +10,7 @@ from agentscaler.catalog.metrics import histogram
 from agentscaler.core.model.observation import Health, Observation
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query.request import Override
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.expected import WITHOUT_GATE
 from tests.support.signals.stage import NOW, PAST_SECONDS, Stage, collector, pod_name, request
 
@@ -64,9 +64,7 @@ def url() -> Iterator[str]:
     for number, rate in enumerate((0.5, 0.25)):
         stage.gauge("up", 1, labels("mapped", number))
         stage.histogram("run_milliseconds", rate, {10_000: 1.0}, 8_000, labels("mapped", number))
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

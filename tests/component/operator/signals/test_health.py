@@ -16,7 +16,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal, Sign
 from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.pitfalls import ROLLED_SECONDS_AGO, pitfalls, pod
 from tests.support.signals.stage import NOW, collector, request
 
@@ -52,9 +52,7 @@ WORKLOADS: Final = (
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    prometheus = Prometheus()
-    prometheus.backfill(pitfalls().text)
-    with prometheus:
+    with backfilled(pitfalls().text) as prometheus:
         yield prometheus.url
 
 

@@ -20,7 +20,7 @@ from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.cross_checks import JUMPING_COUNTERS, LEAKING_GAUGE
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES
 from agentscaler.signals.query.request import Override, SignalRequest
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
@@ -152,9 +152,7 @@ def url() -> Iterator[str]:
     stage.step_seconds = SCRAPE_SECONDS
     for add in (add_counters, add_gauges, add_timers):
         add(stage)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

@@ -17,7 +17,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.policy.resolve import resolve
 from agentscaler.signals.query.request import Override
-from harness.prometheus import Prometheus
+from harness.prometheus import Prometheus, backfilled
 from tests.support.api.corpus import owned
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
@@ -111,9 +111,7 @@ def instrumented() -> Iterator[Prometheus]:
     langgraph(stage, "queue-workers", internal=True, pending=False)
     stage.gauge("up", 1, at("mine"))
     stage.histogram("my_run_seconds", 0.5, SHARES, 40.0, at("mine"))
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus
 
 

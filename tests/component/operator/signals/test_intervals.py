@@ -23,7 +23,7 @@ from agentscaler.policy.resolve import resolve
 from agentscaler.signals import intervals
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import Override, SignalRequest
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.effort import sampled
 from tests.support.signals.fake import Clock
 from tests.support.signals.proxies import VictoriaMetrics, in_front_of
@@ -91,9 +91,7 @@ def staged() -> Stage:
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    prometheus = Prometheus()
-    prometheus.backfill(staged().text)
-    with prometheus:
+    with backfilled(staged().text) as prometheus:
         yield prometheus.url
 
 

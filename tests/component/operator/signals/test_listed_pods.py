@@ -10,7 +10,7 @@ import pytest
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.signals.query import batches
 from agentscaler.signals.query.plan import MAX_QUERIES
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
@@ -29,9 +29,7 @@ def url() -> Iterator[str]:
     stage.gauge("agent_inflight_requests", 1000, {"namespace": "agents"})
     stage.step_seconds = 60
     stage.gauge("agent_inflight_requests", 7, {"namespace": "agents", "pod": "rare-0"})
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

@@ -17,7 +17,7 @@ from agentscaler.api.spec import parse_spec
 from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.query.request import overrides_of
-from harness.prometheus import Prometheus
+from harness.prometheus import Prometheus, backfilled
 from tests.support import ROOT
 from tests.support.api.corpus import owned
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
@@ -86,9 +86,7 @@ def services() -> Iterator[Prometheus]:
         failures = ("503", "408", "429", "499", "0" if library in {"istio", "otel"} else "504")
         export(stage, library, at, {"200": 0.4, "404": 0.1} | dict.fromkeys(failures, 0.1), 20.0, grouped=False)
         stage.gauge("up", 1, at)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus
 
 

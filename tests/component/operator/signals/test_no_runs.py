@@ -15,7 +15,7 @@ from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.silence import Silence
 from agentscaler.signals.query.request import SignalRequest, overrides_of
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
@@ -82,9 +82,7 @@ def url() -> Iterator[str]:
         stage.series("up", target("mixed", number), lambda offset, number=number: float(number < 2 or offset < 1000))
     stage.histogram(RUNS, 1, SHARES, 10, target("mixed") | POST)
     stage.gauge(ACTIVE, 10, target("mixed") | POST)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

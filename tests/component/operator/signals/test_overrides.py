@@ -17,7 +17,7 @@ from agentscaler.signals.client.errors import InvalidOverride
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.request import Override
 from harness.process import REQUEST_SECONDS
-from harness.prometheus import Prometheus
+from harness.prometheus import Prometheus, backfilled
 from tests.support.effort import examples
 from tests.support.signals.stage import NOW, Stage, collector, request, server
 
@@ -42,9 +42,7 @@ def prometheus_with_own_metrics() -> Iterator[Prometheus]:
     stage.histogram(
         "old_milliseconds", 2.0, {100.0: 0.5, 1000.0: 1.0}, 300.0, {**LABELS, "pod": "old-5d9c7b-bcdfg"}, last=60
     )
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus
 
 

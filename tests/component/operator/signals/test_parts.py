@@ -21,7 +21,7 @@ from agentscaler.signals.query import parts
 from agentscaler.signals.query.plan import Query
 from agentscaler.signals.query.request import Override
 from agentscaler.tasks import slots
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.fake import UID, Clock
 from tests.support.signals.proxies import in_front_of
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request, server
@@ -45,9 +45,7 @@ def url() -> Iterator[str]:
     at = {"namespace": "agents", "pod": pod_name("gaugeless")}
     stage.counter("agent_requests_total", 2.0, at)
     stage.histogram("agent_request_duration_seconds", 2.0, {10.0: 1.0}, 3.0, at)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

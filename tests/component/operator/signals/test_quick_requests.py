@@ -9,7 +9,7 @@ import pytest
 from agentscaler.catalog.metrics import counter, histogram
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query.request import Override
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
@@ -51,9 +51,7 @@ def url() -> Iterator[str]:
             add(stage, "agent_request_duration_seconds", target | {"status": status}, own)
         old_labels = target | {"http_method": "POST", "http_status_code": "200"}
         add(stage, "http_server_duration_milliseconds", old_labels, kinds, unit=1000)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

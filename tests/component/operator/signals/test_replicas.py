@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Observation, SignalName
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
@@ -39,9 +39,7 @@ def url() -> Iterator[str]:
             stage.gauge("messages_unacked", 20, {"queue": workload, **copy})
     stage.agent(pod_name("failover"), extra={"prometheus_replica": "a"}, first=700)
     stage.agent(pod_name("failover"), extra={"prometheus_replica": "b"}, first=700, last=90)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

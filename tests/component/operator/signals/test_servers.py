@@ -15,7 +15,7 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals import endpoint
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import Override
-from harness.prometheus import Prometheus
+from harness.prometheus import Prometheus, backfilled
 from tests.support.signals.expected import EXPECTED, PODS
 from tests.support.signals.fake import Clock
 from tests.support.signals.proxies import VictoriaMetrics, in_front_of, tenancy
@@ -38,9 +38,7 @@ def upstream(began: float) -> Iterator[str]:
     stage = Stage(began)
     stage.agent(PODS[0], rate=2.0, errors=0.1, in_flight=6)
     stage.agent(PODS[1], rate=1.0, errors=0.4, in_flight=4)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

@@ -12,7 +12,7 @@ from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.cross_checks import OTHER_METHOD, UNBOUNDED_LABEL
 from agentscaler.signals.query.request import Override
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
@@ -56,9 +56,7 @@ def url() -> Iterator[str]:
         for workload in ("threads", "created"):
             add_route(stage, workload, f"POST /threads/{number}", lambda at, begins=begins: int(at >= begins), 12)
         add_route(stage, "routes", f"POST /tools/{number}", lambda at: max(at - 600, 0) // 30, 12)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 

@@ -9,7 +9,7 @@ import pytest_asyncio
 
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.derived import SESSION_RUNS
-from harness.prometheus import Prometheus
+from harness.prometheus import backfilled
 from tests.support.signals.expected import EXPECTED, PODS, WITHOUT_GATE
 from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
 
@@ -64,9 +64,7 @@ def url() -> Iterator[str]:
             if limit is not None:
                 labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": f"agents-{pod}"}
                 stage.gauge("agent_accepted_concurrency", limit, labels)
-    prometheus = Prometheus()
-    prometheus.backfill(stage.text)
-    with prometheus:
+    with backfilled(stage.text) as prometheus:
         yield prometheus.url
 
 
@@ -79,10 +77,10 @@ async def seen(url: str) -> Observation:
 
 
 def test_every_signal_has_an_expected_value() -> None:
-    # test_signals_external covers the external demand, which needs a template. test_signals_frameworks covers cache
+    # test_external.py covers the external demand, which needs a template. test_frameworks.py covers cache
     # entries, which only frameworks export.
     of_brokers = {SignalName.EXTERNAL_DEMAND, SignalName.EXTERNAL_RUNNING}
-    of_quick_requests = {SignalName.RUN_SHARE}  # test_quick_requests covers it.
+    of_quick_requests = {SignalName.RUN_SHARE}  # test_quick_requests.py covers it.
     assert set(EXPECTED) == set(SignalName) - of_brokers - of_quick_requests - {SignalName.CACHE_ENTRIES} - WITHOUT_GATE
 
 

@@ -8,6 +8,7 @@ import time
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -32,6 +33,7 @@ from agentscaler.kube.client.errors import (
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, PODS, access
 from agentscaler.kube.client.token_bucket import TokenBucket
 from agentscaler.tasks import slots
+from tests.support.kube.lease_world import until
 
 Responder = Callable[[web.Request], web.StreamResponse]
 
@@ -42,14 +44,16 @@ class Server:
 
     answer: Responder = lambda _: web.json_response({})
     asked: list[tuple[str, str, dict[str, str], str, Any]] = field(default_factory=list)
-    delay_seconds: float = 0.0
+    hang: asyncio.Event | None = None
+    """If it is given, responses wait for this event."""
 
     async def handle(self, request: web.Request) -> web.StreamResponse:
         text = await request.text()
         content_type = request.headers.get("Content-Type", "")
         body = json.loads(text) if text else None
         self.asked.append((request.method, request.path, dict(request.query), content_type, body))
-        await asyncio.sleep(self.delay_seconds)
+        if self.hang is not None:
+            await self.hang.wait()
         return self.answer(request)
 
 
@@ -67,8 +71,22 @@ async def serving(**limits: Any) -> AsyncIterator[tuple[Server, KubeApi]]:
     try:
         yield server, api
     finally:
+        if server.hang is not None:
+            server.hang.set()
         await asyncio.to_thread(api.close)
         await runner.cleanup()
+
+
+@pytest.fixture
+def pauses(monkeypatch: pytest.MonkeyPatch) -> list[float]:
+    """The seconds for which the client pauses before each retry. The pauses take no real time."""
+    recorded: list[float] = []
+
+    async def sleep(seconds: float) -> None:
+        recorded.append(seconds)
+
+    monkeypatch.setattr("agentscaler.kube.client.api.asyncio", SimpleNamespace(**vars(asyncio) | {"sleep": sleep}))
+    return recorded
 
 
 def status(code: int, message: str = "no", reason: str = "", headers: Any = None, **details: Any) -> Responder:
@@ -115,34 +133,42 @@ def failing(*answers: Responder) -> Responder:
     return answer
 
 
-async def test_read_honors_retry_after_and_is_retried_twice() -> None:
+async def test_read_honors_retry_after_and_is_retried_twice(pauses: list[float]) -> None:
     async with serving() as (server, api):
-        server.answer = failing(status(429, headers={"Retry-After": "1"}), lambda _: web.Response(text='{"items": [{'))
-        began = time.monotonic()
+        server.answer = failing(status(429, headers={"Retry-After": "3"}), lambda _: web.Response(text='{"items": [{'))
         assert await api.list(PODS.path("a")) == [{"n": 1}]
-        assert (time.monotonic() - began >= 1, len(server.asked)) == (True, 3)
+        assert (pauses[0] >= 3, len(server.asked)) == (True, 3)
 
 
-async def test_reads_share_one_deadline() -> None:
+async def test_read_does_not_wait_for_a_retry_that_would_miss_the_deadline(pauses: list[float]) -> None:
     async with serving() as (server, api):
+        server.answer = failing(status(503, headers={"Retry-After": "600"}))
+        with reads_within(300), pytest.raises(Unavailable):
+            await api.list(PODS.path("a"))
+        assert (pauses, len(server.asked)) == ([], 1)
+
+
+async def test_reads_share_one_deadline(monkeypatch: pytest.MonkeyPatch) -> None:
+    # With these limits, only the shared deadline can end a read.
+    monkeypatch.setattr("agentscaler.kube.client.api._READ_SECONDS", 3600)
+    async with serving(timeout_seconds=(3600, 3600)) as (server, api), asyncio.timeout(60):
+        server.answer = failing()
+        server.hang = asyncio.Event()
         began = time.monotonic()
         with reads_within(0.5):
-            server.answer = failing(status(503, headers={"Retry-After": "30"}))
-            with pytest.raises(Unavailable):
-                await api.list(PODS.path("a"))
-            assert time.monotonic() - began < 0.5, "it does not wait for a retry that would miss the deadline"
-            server.delay_seconds = 2
-            late = await asyncio.gather(
-                *(api.list(PODS.path(each)) for each in ("a", "b", "c")), return_exceptions=True
-            )
+            late = await asyncio.gather(*(api.list(PODS.path(each)) for each in "abc"), return_exceptions=True)
+            assert time.monotonic() - began > 0.4
+            sent = api.requests.total()
+            late += await asyncio.gather(api.list(PODS.path("d")), return_exceptions=True)
+        assert api.requests.total() == sent, "a read that starts after the deadline sends no request"
         assert [str(error) for error in late] == [
-            f"cannot list pods in namespace {each}: the request timed out" for each in ("a", "b", "c")
+            f"cannot list pods in namespace {each}: the request timed out" for each in "abcd"
         ]
-        assert 0.4 < time.monotonic() - began < 1.5
-        server.delay_seconds = 0
+        server.hang.set()
         assert await api.list(PODS.path("a")) == [{"n": 1}], "outside the block, each read has its own deadline"
 
 
+@pytest.mark.usefixtures("pauses")
 async def test_permanent_api_errors_set_stalled() -> None:
     async with serving() as (server, api):
         path = CONFIG_MAPS.path("a", "one-settings")
@@ -229,11 +255,12 @@ async def test_already_exists_differs_from_a_version_conflict() -> None:
 
 
 async def test_slow_response_times_out_and_the_write_is_not_retried() -> None:
-    async with serving(timeout_seconds=(0.2, 0.2)) as (server, api):
-        server.delay_seconds = 0.6
+    async with serving(timeout_seconds=(60, 0.2)) as (server, api):
+        server.hang = asyncio.Event()
         with pytest.raises(Unavailable, match="timed out") as raised:
             await api.patch(DEPLOYMENTS.path("a", "b"), {}, field_manager="m")
-        assert (raised.value.status, len(server.asked)) == (0, 1)
+        await until(lambda: bool(server.asked), "the request")
+        assert (raised.value.status, len(server.asked), api.requests.total()) == (0, 1, 1)
 
 
 async def test_write_is_not_retried_after_a_server_timeout() -> None:
@@ -244,6 +271,7 @@ async def test_write_is_not_retried_after_a_server_timeout() -> None:
         assert len(server.asked) == 1
 
 
+@pytest.mark.usefixtures("pauses")
 async def test_connection_failure_is_unavailable_with_a_stable_message() -> None:
     api = KubeApi(client.Configuration(host="http://127.0.0.1:9"))
     messages = set()
@@ -257,6 +285,7 @@ async def test_connection_failure_is_unavailable_with_a_stable_message() -> None
 
 
 @pytest.mark.parametrize("text", ["<html>", "[1]", ""])
+@pytest.mark.usefixtures("pauses")
 async def test_malformed_response_is_unavailable(text: str) -> None:
     async with serving() as (server, api):
         server.answer = lambda _: web.Response(text=text)
