@@ -3,12 +3,30 @@
 The garbage collector raises a ResourceWarning for a connection that outlives its event loop. The warning fails
 whichever test is running at that time. When this loop ends, it closes the connections that its servers have accepted.
 It fails a test that leaves a client connection open.
+
+A test with the marker `clock("virtual")` gets a loop whose clock skips idle time, and stands still while the machine is
+busy. `time.monotonic` follows that clock. Such a test must not wait for another process or for a thread of its own.
+`clock("real")` exempts one test of a file.
 """
 
 from __future__ import annotations
 
 import asyncio
+import fcntl
+import time
 from asyncio.sslproto import SSLProtocolState
+from selectors import EpollSelector
+
+import pytest
+
+from benchmarks.gate.virtual_time import VirtualLoop
+
+STEP_SECONDS = 20e-6
+"""The virtual duration of one iteration of the loop. Without it, a loop that never sleeps would stop the clock."""
+SIOCOUTQNSD = 0x894B
+"""Asks Linux how many bytes a socket has not sent yet."""
+
+_real_monotonic = time.monotonic
 
 
 class EventLoop(asyncio.SelectorEventLoop):
@@ -44,5 +62,56 @@ def _is_closing(transport: asyncio.Transport) -> bool:
     return transport.is_closing() or tls_state in (SSLProtocolState.FLUSHING, SSLProtocolState.SHUTDOWN)
 
 
-def pytest_asyncio_loop_factories() -> dict[str, type[EventLoop]]:
-    return {"asyncio": EventLoop}
+class VirtualEventLoop(EventLoop, VirtualLoop):
+    """The same loop on a virtual clock. Both ends of each connection must belong to it."""
+
+    def __init__(self) -> None:
+        super().__init__(1_000.0, has_sockets=True)
+
+    def _run_once(self) -> None:
+        self._skipper.now += STEP_SECONDS
+        if self._is_waiting_for_kernel():
+            EpollSelector.select(self._skipper, self._scheduled[0].when() - self.time())
+        super()._run_once()
+
+    def _is_waiting_for_kernel(self) -> bool:
+        """Return whether idle time must really pass, because TCP's own timers can delay a large transfer."""
+        is_idle = self._scheduled and not self._ready and not EpollSelector.select(self._skipper, 0)
+        return bool(is_idle) and any(map(_has_unsent_data, self._transports.values()))
+
+    def run_in_executor(self, _executor, function, *arguments):
+        """Call the function at once, because the clock would not wait for a thread."""
+        result = self.create_future()
+        try:
+            result.set_result(function(*arguments))
+        except Exception as error:  # noqa: BLE001 (the future raises it)
+            result.set_exception(error)
+        return result
+
+
+def _has_unsent_data(transport: asyncio.Transport) -> bool:
+    connection = getattr(transport, "_sock", None)
+    return connection is not None and any(fcntl.ioctl(connection, SIOCOUTQNSD, bytes(4)))
+
+
+def is_clock_virtual() -> bool:
+    """Return whether the caller runs in a `VirtualEventLoop`."""
+    return isinstance(asyncio._get_running_loop(), VirtualEventLoop)
+
+
+def _monotonic() -> float:
+    return asyncio.get_running_loop().time() if is_clock_virtual() else _real_monotonic()
+
+
+# Default arguments bind the clock when their module is imported, so a fixture would replace it too late.
+time.monotonic = _monotonic
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    config.addinivalue_line("markers", "clock(kind): selects the 'virtual' or the 'real' clock of tests/event_loop.py")
+
+
+def pytest_asyncio_loop_factories(item: pytest.Item) -> dict[str, type[EventLoop]]:
+    marker = item.get_closest_marker("clock")
+    kind = marker.args[0] if marker else "real"
+    return {"asyncio": {"real": EventLoop, "virtual": VirtualEventLoop}[kind]}

@@ -17,6 +17,8 @@ from agentscaler_runtime.queued_request import READ_AHEAD_BYTES
 from clients.python.tests.support import until
 from clients.python.tests.web import serving
 
+pytestmark = pytest.mark.clock("virtual")
+
 
 class Agent:
     """An application whose runs block until `go` is set."""
@@ -36,6 +38,9 @@ class Agent:
         finally:
             self.running -= 1
 
+    async def greet(self, _: Any) -> PlainTextResponse:
+        return PlainTextResponse("hello")
+
     async def talk(self, socket: Any) -> None:
         await socket.accept()
         await socket.send_text(await socket.receive_text())
@@ -47,7 +52,7 @@ class Agent:
             queue_size=queue_size,
             memory_limit_bytes=2**40,
         )
-        routes = [Route("/runs", self.work, methods=["POST"]), Route("/", lambda _: PlainTextResponse("hello"))]
+        routes = [Route("/runs", self.work, methods=["POST"]), Route("/", self.greet)]
         app = Starlette(routes=[*routes, WebSocketRoute("/talk", self.talk)])
         app.add_middleware(Middleware, runtime=runtime, **options)
         return app

@@ -14,6 +14,8 @@ from agentscaler_runtime.asgi import Message, Middleware, Receive, Send
 from agentscaler_runtime.json_rpc import PREFIX_BYTES, needs_more, only_control, read_messages
 from agentscaler_runtime.kinds import QUICK_SECONDS
 
+pytestmark = pytest.mark.clock("virtual")
+
 LARGE = {"data": "ä" * PREFIX_BYTES}
 
 

@@ -9,6 +9,8 @@ import pytest
 from agentscaler_runtime import RejectedError, Runtime, Settings, WorkerSettings
 from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, sample, settle
 
+pytestmark = pytest.mark.clock("virtual")
+
 ONE_WORKER = Settings(workers=WorkerSettings(max_concurrent=1))
 
 

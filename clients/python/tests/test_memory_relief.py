@@ -10,6 +10,8 @@ from agentscaler_runtime import CacheSettings, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.memory import MemoryBudget, resident_bytes
 from clients.python.tests.support import settle
 
+pytestmark = pytest.mark.clock("virtual")
+
 PINNED: list[bytes] = []
 
 

@@ -17,6 +17,8 @@ from agentscaler_runtime import (
 )
 from clients.python.tests.support import sample, settle, until
 
+pytestmark = pytest.mark.clock("virtual")
+
 BREAKER = CircuitBreakerSettings(
     minimum_number_of_calls=2, wait_duration_in_open_state_seconds=1, permitted_calls_in_half_open_state=1
 )

@@ -17,6 +17,8 @@ from agentscaler_runtime import (
 from agentscaler_runtime.memory import MemoryBudget, resident_bytes
 from clients.python.tests.support import WAIT_TIMEOUT_SECONDS, held_block, sample, settle, until
 
+pytestmark = pytest.mark.clock("virtual")
+
 ONE_WORKER = Settings(workers=WorkerSettings(max_concurrent=1))
 QUICK_BREAKER = Settings(
     workers=WorkerSettings(max_concurrent=8),

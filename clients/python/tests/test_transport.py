@@ -15,6 +15,8 @@ from agentscaler_runtime.transport import Transport, aiohttp_middleware
 from clients.python.tests.support import sample, until
 from clients.python.tests.web import serving
 
+pytestmark = pytest.mark.clock("virtual")
+
 QUICK = CircuitBreakerSettings(minimum_number_of_calls=2, wait_duration_in_open_state_seconds=1)
 
 

@@ -19,6 +19,7 @@ from requests import exceptions as requests_exceptions
 from yarl import URL
 
 from agentscaler_runtime import UpstreamErrorKind, classify_error
+from clients.python.tests.support import WAIT_TIMEOUT_SECONDS
 
 
 def aiohttp_error(status: int) -> ClientResponseError:
@@ -79,8 +80,8 @@ async def test_truncated_response_is_an_upstream_error() -> None:
         with pytest.raises(ClientPayloadError) as of_aiohttp:
             await (await session.get(url)).read()
         with pytest.raises(requests_exceptions.ChunkedEncodingError) as of_requests:
-            await asyncio.to_thread(get, url, timeout=5)
+            await asyncio.to_thread(get, url, timeout=WAIT_TIMEOUT_SECONDS)
         with pytest.raises(IncompleteRead) as of_the_standard_library:
-            await asyncio.to_thread(lambda: urlopen(url, timeout=5).read())
+            await asyncio.to_thread(lambda: urlopen(url, timeout=WAIT_TIMEOUT_SECONDS).read())
     for caught in (of_aiohttp, of_requests, of_the_standard_library):
         assert classify_error(caught.value) is UpstreamErrorKind.SERVER_ERROR

@@ -11,7 +11,7 @@ from tests.support.gate.peers_stage import stage  # noqa: F401 - a fixture
 from tests.support.gate.stage import until
 from tests.support.gate.standby_stage import Standby
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 OURS = "team-a/assistant"
 

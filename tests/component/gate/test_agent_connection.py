@@ -13,7 +13,7 @@ from agentscaler_gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
 from agentscaler_gate.protocols.socket_activity import IDLE_SECONDS
 from tests.support.gate.peers_stage import READY, Pod, Stage, stage  # noqa: F401 - fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 POD_IP, CLIENT = "127.0.0.2", "203.0.113.7"
 

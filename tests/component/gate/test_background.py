@@ -1,9 +1,8 @@
-"""Background runs behind a real gate process: those of a queue worker, and those that follow a 202."""
+"""Background runs behind a real gate: those of a queue worker, and those that follow a 202."""
 
 from __future__ import annotations
 
 import asyncio
-import os
 import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -12,11 +11,10 @@ from pathlib import Path
 import pytest
 from aiohttp import ClientConnectorError, ClientSession
 
-from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import EgressGate, Provider, provider  # noqa: F401 - a fixture
-from tests.support.gate.stage import Server, metric, metrics, server, until  # noqa: F401 - a fixture
+from tests.support.gate.stage import Server, eventually, metric, metrics, server, until  # noqa: F401 - a fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 
 @asynccontextmanager
@@ -43,11 +41,11 @@ async def test_worker_is_busy_with_its_calls_and_they_outlast_sigterm(tmp_path: 
         with pytest.raises(ClientConnectorError):
             await session.get(gate.url)
         calls = [asyncio.create_task(post(session, f"{gate.egress_url}/openai/v1/chat")) for _ in range(3)]
-        await until_true(lambda: provider.running == 3, "the calls")
+        await eventually(lambda: provider.running == 3, "the calls")
         found = await metrics(session, gate)
         assert [found[f"agent_{each}"] for each in ("background_runs", "background_work")] == [3, 3]
-        os.kill(gate.process.pid, signal.SIGTERM)
-        await until_true(lambda: "Draining" in gate.process.tail(), "the drain")
+        gate.process.signal(signal.SIGTERM)
+        await eventually(lambda: "Draining" in gate.process.tail(), "the drain")
         provider.go_on.set()
         assert await asyncio.gather(*calls) == [200] * 3
 
@@ -62,9 +60,9 @@ async def test_call_becomes_a_background_run_when_its_request_has_responded(
     await server.start(gate.agent_port)
     async with running(gate) as session:
         run = asyncio.create_task(post(session, f"{gate.url}/waits"))
-        await until_true(lambda: server.running == 1, "the run")
+        await eventually(lambda: server.running == 1, "the run")
         calls = [asyncio.create_task(post(session, f"{gate.egress_url}/openai/v1/chat")) for _ in range(2)]
-        await until_true(lambda: provider.running == 2, "the calls")
+        await eventually(lambda: provider.running == 2, "the calls")
         assert (await metrics(session, gate))["agent_background_runs"] == 0
         server.go_on.set()
         await run

@@ -20,15 +20,15 @@ from agentscaler_gate.egress.cache.response_cache import IN_TRANSIT_BYTES, RESUL
 from agentscaler_gate.egress.cache.shared import MAX_RESPONSE_BYTES
 from agentscaler_gate.egress.cache.skipped import Skipped
 from e2e.agents import chat
-from harness.process import WAIT_TIMEOUT_SECONDS, Process, wait_until
+from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support import ROOT
-from tests.support.agents.stage import until as until_true
+from tests.support.forked import ForkedProcess
 from tests.support.gate.egress import EgressGate, Provider, Responder, provider, status, until_metrics
 from tests.support.gate.egress_stage import Stage, body
 from tests.support.gate.memory import peak_resident_bytes
-from tests.support.gate.stage import metric, metrics, until
+from tests.support.gate.stage import eventually, metric, metrics, until
 
-pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 __all__ = ["provider"]
 
@@ -123,6 +123,7 @@ def after(provider, respond):
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_openai_sdk(stage: Stage) -> None:
     """The provider never ends its streams, so each is stored when the SDK disconnects after the last event.
 
@@ -182,7 +183,7 @@ async def test_credentials_share_nothing(stage: Stage) -> None:
     one, other = {"Authorization": "Bearer one"}, {"Authorization": "Bearer other"}
     stage.provider.answers = [after(stage.provider, vector())] * 2
     calls = [asyncio.create_task(result(stage, each, input="a")) for each in (one, other)]
-    await until_true(lambda: stage.provider.running == 2, "both calls reach the provider")
+    await eventually(lambda: stage.provider.running == 2, "both calls reach the provider")
     stage.provider.go_on.set()
     assert await asyncio.gather(*calls) == ["miss", "miss"]
     assert [await result(stage, each, input="a") for each in (one, other, None)] == ["hit", "hit", "miss"]
@@ -200,7 +201,7 @@ async def test_no_cache_refreshes_the_entry_and_no_store_bypasses_it(stage: Stag
 async def test_an_older_call_does_not_overwrite_a_refreshed_entry(stage):
     stage.provider.answers = [after(stage.provider, vector(1)), vector(2)]
     older = asyncio.create_task(result(stage, input="a"))
-    await until_true(lambda: stage.provider.running == 1, "the call reaches the provider")
+    await eventually(lambda: stage.provider.running == 1, "the call reaches the provider")
     assert await result(stage, {"Cache-Control": "no-cache"}, input="a") == "miss"
     stage.provider.go_on.set()
     await older
@@ -220,7 +221,7 @@ async def test_a_rejected_answer_stays_blocked_after_a_slow_retry_that_fails(sta
     stage.provider.answers = [answer("bad"), after(stage.provider, answer("cut", "length")), answer("good")]
     await result(stage)
     retry = asyncio.create_task(result(stage))
-    await until_true(lambda: stage.provider.running == 1, "the retry reaches the provider")
+    await eventually(lambda: stage.provider.running == 1, "the retry reaches the provider")
     await asyncio.sleep(RETRY_SECONDS)
     stage.provider.go_on.set()
     assert [await retry, await result(stage)] == ["miss", "miss"]
@@ -303,7 +304,7 @@ async def test_the_request_ends_when_its_last_client_leaves(stage: Stage) -> Non
     stage.provider.answers = [paused_stream(stage.provider)]
     for each in [await post(stage) for _ in range(2)]:
         each.close()
-    await until_true(lambda: stage.provider.running == 0, "the provider sees the disconnect")
+    await eventually(lambda: stage.provider.running == 0, "the provider sees the disconnect")
     assert (await skipped(stage), await stored_bytes(stage)) == ({"unfinished": 1}, 0)
 
 
@@ -321,7 +322,7 @@ async def test_the_first_line_of_an_abandoned_ndjson_stream_is_not_stored(stage:
     first = await post(stage)
     assert await first.content.readline() == line
     first.close()
-    await until_true(lambda: stage.provider.running == 0, "the provider sees the disconnect")
+    await eventually(lambda: stage.provider.running == 0, "the provider sees the disconnect")
     assert (await skipped(stage), await stored_bytes(stage)) == ({"unfinished": 1}, 0)
 
 
@@ -329,7 +330,7 @@ async def test_a_retry_does_not_join_the_call_on_which_it_timed_out(stage: Stage
     """Otherwise clients that retry in turn would keep a hung call alive forever."""
     stage.provider.answers = [stage.provider.waits]
     first = asyncio.create_task(result(stage))
-    await until_true(lambda: stage.provider.running == 1, "the call reaches the provider")
+    await eventually(lambda: stage.provider.running == 1, "the call reaches the provider")
     second = asyncio.create_task(result(stage))
     await metric(stage.session, stage.gate, "agent_background_work", 2)
     first.cancel()
@@ -404,6 +405,7 @@ async def test_tuning_sets_the_size_and_the_ttl(stage: Stage) -> None:
 
 @pytest.mark.parametrize("stage", [("--memory-limit=192",)], indirect=True)
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: Stage) -> None:
     """Responses of mixed sizes replace the content of the cache several times, which fragments the heap."""
     rng, size_bytes = random.Random(1), 48 * MIB
@@ -439,7 +441,9 @@ async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: Stage
     ],
 )
 def test_invalid_options(tmp_path: Path, options: list[str], message: str) -> None:
-    process = Process([sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT)
+    process = ForkedProcess(
+        [sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT
+    )
     process.start()
     wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "the gate exits")
     assert (process.returncode, message in (tmp_path / "gate.log").read_text()) == (2, True)

@@ -11,7 +11,7 @@ from agentscaler_runtime.open_calls import WARM_UP_SECONDS
 from tests.support.gate.peers_stage import Stage, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 RUNS = 'agent_cohort_runs_total{concurrency="1"}'
 SQUARES = "agent_cohort_log_speed_squares_total"

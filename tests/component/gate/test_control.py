@@ -17,7 +17,7 @@ from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client
 __all__ = ["gate", "http_client", "server"]  # fixtures
 pytestmark = [
     pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"]),
-    pytest.mark.xdist_group("gates"),
+    pytest.mark.clock("virtual"),
     pytest.mark.sends_requests,
 ]
 HEADERS = {"Content-Type": "application/json", "Mcp-Session-Id": "1"}

@@ -32,7 +32,7 @@ from harness.process import free_port
 from tests.support.effort import seeds
 from tests.support.gate.differential_stage import KINDS, GatedPod, Pod, Service, send
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = pytest.mark.sends_requests
 
 RUNS_PER_SECOND, FAULT_SECONDS, PODS = 8.0, 3.0, 4
 SEEDS = seeds(2)

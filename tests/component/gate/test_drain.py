@@ -13,10 +13,9 @@ from aiohttp import ClientError, ClientSession, TCPConnector, WSCloseCode, web
 from agentscaler_gate.long_polls import PER_ADDRESS
 from agentscaler_gate.work.tracker import QUIET_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
-from tests.support.agents.stage import until as until_true
-from tests.support.gate.stage import Gate, Server, gate, http_client, metric, metrics, until  # noqa: F401 - fixtures
+from tests.support.gate.stage import Gate, Server, eventually, gate, http_client, metric, metrics, until  # noqa: F401 - fixtures
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 EMPTY_DRAIN_SECONDS = 2.5
 """Longer than a drain that finds no work."""
@@ -70,7 +69,7 @@ async def test_a_drain_waits_for_a_result_on_a_stream_and_then_closes_idle_conne
         with pytest.raises(ClientError):
             await asyncio.wait_for(stream.read(), WAIT_TIMEOUT_SECONDS)
         assert (await socket.receive(WAIT_TIMEOUT_SECONDS)).data == WSCloseCode.SERVICE_RESTART
-        await until_true(lambda: not server.running, "the agent has no open connection")
+        await eventually(lambda: not server.running, "the agent has no open connection")
 
 
 async def test_a_drain_waits_for_a_request_that_is_not_a_run(
@@ -87,7 +86,7 @@ async def test_a_drain_waits_after_a_client_has_left_and_can_be_canceled(
     gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
     run = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
-    await until_true(lambda: server.running == 1, "the agent has the run")
+    await eventually(lambda: server.running == 1, "the agent has the run")
     run.cancel()
     await metric(http_client, gate, "agent_inflight_requests", 0)
     await metric(http_client, gate, "agent_background_work", 1)
@@ -105,7 +104,7 @@ async def test_a_drain_waits_for_a_provider_call_outside_of_runs(tmp_path: Path,
     try:
         async with ClientSession() as http_client:
             call = asyncio.create_task(until(http_client, f"http://127.0.0.1:{egress}/own/waits", 200))
-            await until_true(lambda: server.running == 1, "the provider has the call")
+            await eventually(lambda: server.running == 1, "the provider has the call")
             drained = await blocked_drain(http_client, gate)
             server.go_on.set()
             assert await call == "done"

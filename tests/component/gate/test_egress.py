@@ -1,4 +1,4 @@
-"""The egress proxy as a real process between a client and a provider: forwarding, holding and metrics."""
+"""The egress proxy of a real gate between a client and a provider: forwarding, holding and metrics."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import subprocess
 import sys
 import time
 from base64 import b64encode
-from collections.abc import AsyncIterator, Iterator
+from collections.abc import AsyncIterator
 from contextlib import suppress
 from io import BytesIO
 from pathlib import Path
@@ -25,13 +25,13 @@ from agentscaler_gate.egress.proxy import parse_providers
 from harness.environments import ensure
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from tests.support import ROOT
-from tests.support.agents.stage import until as until_true
+from tests.support.forked import ForkedProcess
 from tests.support.gate.egress import CHAT, EgressGate, Provider, provider, status, until_metrics, well
-from tests.support.gate.stage import Server, metric, metrics, until
+from tests.support.gate.stage import Server, eventually, metric, metrics, until
 
 __all__ = ["provider"]  # fixtures
 
-pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 KEY = "sk-never-to-be-seen"
 DEBUG_LOGGING = """
@@ -43,7 +43,7 @@ main()
 
 
 @pytest.fixture
-def gate(tmp_path: Path, provider: Provider) -> Iterator[EgressGate]:
+async def gate(tmp_path: Path, provider: Provider) -> AsyncIterator[EgressGate]:
     breaker = {"minimumNumberOfCalls": 4, "waitDurationInOpenStateSeconds": 1, "permittedCallsInHalfOpenState": 1}
     (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": breaker}))
     one = EgressGate(tmp_path, provider.port)
@@ -172,6 +172,7 @@ async def test_calls_wait_while_a_provider_is_unavailable(
 
 @pytest.mark.usefixtures("http_client")  # it waits for the gate
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_runs_on_the_openai_sdk_survive_an_outage(gate: EgressGate, provider: Provider) -> None:
     """The SDK alone gives up after three attempts within three seconds."""
     provider.answers += [status(503)] * 8
@@ -220,7 +221,7 @@ async def test_disconnect_at_the_client_timeout_counts_as_a_provider_timeout(
             await http_client.post(
                 f"{gate.egress_url}/openai/v1/chat", headers=headers, timeout=ClientTimeout(total=0.6)
             )
-        await until_true(lambda: provider.running == 0, "the cancellation in the provider")
+        await eventually(lambda: provider.running == 0, "the cancellation in the provider")
         await metric(http_client, gate, 'agent_provider_calls_total{outcome="timeout",provider="openai"}', outcome)
     assert (await metrics(http_client, gate))['agent_upstream_errors_total{kind="timeout"}'] == 1
 
@@ -280,7 +281,7 @@ async def test_call_limit_of_the_pod_is_enforced(
     await metric(http_client, gate, "agent_tuning_applied_generation", 2)
     provider.answers += [provider.waits] * 6
     calls = [asyncio.create_task(http_client.post(f"{gate.egress_url}/{name}/v1/x")) for name in ("openai", "own") * 3]
-    await until_true(lambda: provider.running == 2, "two are sent")
+    await eventually(lambda: provider.running == 2, "two are sent")
     held = [f'agent_provider_held_calls{{provider="{name}"}}' for name in ("openai", "own")]
     await until_metrics(http_client, gate, lambda scraped: sum(scraped[each] for each in held) == 4)
     provider.go_on.set()
@@ -297,6 +298,7 @@ async def send(port: int, text: str) -> bytes:
     return response
 
 
+@pytest.mark.clock("real")
 async def test_keys_and_bodies_are_never_logged_or_exported(tmp_path: Path, provider: Provider) -> None:
     """Keys and bodies appear neither in the debug log nor in the metrics, whether calls succeed or fail."""
     gate = EgressGate(tmp_path, provider.port)
@@ -324,11 +326,10 @@ async def test_keys_and_bodies_are_never_logged_or_exported(tmp_path: Path, prov
             await until(http_client, f"{gate.admin_url}/readyz", 200)
             for response in (well, status(401), status(503), status(429), malformed, cuts, provider.waits):
                 provider.answers = [response]
+                timeout = ClientTimeout(total=1 if response == provider.waits else WAIT_TIMEOUT_SECONDS)
                 for url in (f"{gate.egress_url}/openai/v1/chat?key={KEY}", f"{gate.url}/{response.__name__}?key={KEY}"):
                     with suppress(ClientError, TimeoutError):
-                        async with http_client.post(
-                            url, timeout=ClientTimeout(total=1), headers=headers, data=KEY
-                        ) as responded:
+                        async with http_client.post(url, timeout=timeout, headers=headers, data=KEY) as responded:
                             await responded.read()
             await provider.stop()
             async with http_client.post(
@@ -373,6 +374,7 @@ def certificate(directory: Path) -> tuple[Path, Path]:
     ("proxy_variable", "ca_variable"),
     [("HTTPS_PROXY", "SSL_CERT_FILE"), ("AGENTSCALER_ALL_PROXY_0", "NODE_EXTRA_CA_CERTS")],
 )
+@pytest.mark.clock("real")
 async def test_forward_proxy_and_ca_certificates(tmp_path: Path, proxy_variable: str, ca_variable: str) -> None:
     """Only the forward proxy can resolve the provider's name. It refuses the first tunnel, which is safe to retry."""
     cert, key = certificate(tmp_path)
@@ -437,7 +439,9 @@ def test_invalid_provider_is_rejected_with_a_remedy(texts: list[str], expected: 
     ],
 )
 def test_invalid_provider_option_exits_2_with_a_remedy(tmp_path: Path, options: list[str], expected: str) -> None:
-    process = Process([sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT)
+    process = ForkedProcess(
+        [sys.executable, "-m", "agentscaler", "gate", *options], log=tmp_path / "gate.log", cwd=ROOT
+    )
     process.start()
     wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "it ends")
     assert process.returncode == 2

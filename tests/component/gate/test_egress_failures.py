@@ -15,14 +15,17 @@ from tests.support.gate.stage import metric, metrics
 
 __all__ = ["stage"]  # fixtures
 
-pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 OVERLOADED = b'event: error\ndata: {"type":"error","error":{"type":"overloaded_error","message":"Overloaded"}}\n\n'
+NO_QUOTA = b'{"error":{"type":"insufficient_quota","code":"insufficient_quota"}}'
+SDK_HEADERS = {"X-Stainless-Retry-Count": "0", "X-Stainless-Read-Timeout": "600"}
 PROMPT = {"model": "a", "input": "?"}
 CHUNK = b'data: {"choices":[{"index":0,"delta":{"content":"hi"}}]}\n\ndata: [DONE]\n\n'
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(stage: Stage) -> None:
     stage.respond(a=status(504), b=status(504))
     assert await stage.sdk("await chat('a'), await chat('b', client.with_options(max_retries=0))") == "504 504"
@@ -31,6 +34,7 @@ async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_six_seconds_of_502_fail_no_call_of_the_sdk(stage: Stage) -> None:
     stage.respond(a=for_seconds(6, status(502)))
     assert await stage.sdk("await asyncio.gather(*(chat('a') for _ in range(8)))") == str([200] * 8)
@@ -177,12 +181,19 @@ async def test_three_refused_calls_open_the_breaker_and_new_runs_wait(stage: Sta
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_a_client_falls_back_from_an_overloaded_model(stage: Stage) -> None:
     stage.respond(large=status(529))
     first = "client.with_options(max_retries=0)"
     calls = f"await asyncio.gather(*(chat('large', {first}) for _ in range(4))), await chat('small')"
-    # The SDK's timeout allows a hold of 300 s.
-    assert await stage.sdk(calls, within_seconds=25) == "[529, 529, 529, 529] 200"
+    assert await stage.sdk(calls) == "[529, 529, 529, 529] 200"
+
+
+async def test_an_overloaded_model_delays_neither_the_fallback_nor_its_own_recovery(stage: Stage) -> None:
+    stage.respond(large=status(529))
+    async with asyncio.timeout(25):  # the SDK's timeout allows a hold of 300 s
+        assert await asyncio.gather(*(stage.call("large", headers=SDK_HEADERS) for _ in range(4))) == [529] * 4
+        assert await stage.call("small", headers=SDK_HEADERS) == 200
     assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (2, 200)
     began = time.monotonic()
     assert (await stage.call("large"), await stage.call("small")) == (529, 200)
@@ -210,13 +221,23 @@ async def test_working_embeddings_do_not_shorten_the_hold(stage: Stage) -> None:
 
 
 @pytest.mark.full
-async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage) -> None:
-    stage.respond(a=body(429, b'{"error":{"type":"insufficient_quota","code":"insufficient_quota"}}'), b=status(401))
+@pytest.mark.clock("real")
+async def test_only_the_sdk_retries_quota_and_authentication_errors(stage: Stage) -> None:
+    stage.respond(a=body(429, NO_QUOTA), b=status(401))
     calls = "set(await asyncio.gather(*(chat(each) for each in 'ab' * 12))) == {429, 401}"
-    assert await stage.sdk(calls, within_seconds=25) == "True"
+    assert await stage.sdk(calls) == "True"
     found = await metrics(stage.session, stage.gate)
     assert (found[BREAKER], found['agent_upstream_errors_total{kind="429"}'], await stage.run()) == (0, 0, 200)
     assert found['agent_provider_calls_total{outcome="429",provider="openai"}'] == stage.sent()["a"] == 3 * 12
+    assert stage.sent()["b"] == 12
+
+
+async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage) -> None:
+    stage.respond(a=body(429, NO_QUOTA), b=status(401))
+    for attempt in range(3):
+        headers = SDK_HEADERS | {"X-Stainless-Retry-Count": str(attempt)}
+        async with asyncio.timeout(1):
+            assert await asyncio.gather(*(stage.call(each, headers=headers) for each in "ab" * 12)) == [429, 401] * 12
 
 
 async def test_every_form_of_retry_after_is_honored(stage: Stage) -> None:
@@ -225,15 +246,19 @@ async def test_every_form_of_retry_after_is_honored(stage: Stage) -> None:
         assert await stage.call(model) == 200
         return time.monotonic() - began
 
+    async def in_four_seconds(request: web.Request) -> web.StreamResponse:
+        return await status(503, Retry_After=formatdate(time.time() + 4, usegmt=True))(request)
+
     stage.respond(
         ms=for_seconds(0.1, status(503, retry_after_ms="2000")),
         decimal=for_seconds(0.1, status(503, Retry_After="2.0")),
-        date=for_seconds(0.1, status(503, Retry_After=formatdate(time.time() + 4, usegmt=True))),
+        date=for_seconds(0.1, in_four_seconds),
     )
     assert min(await asyncio.gather(*map(seconds, ("ms", "decimal", "date")))) >= 2
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_an_error_as_the_first_event_is_retried(stage: Stage) -> None:
     stream = "text/event-stream"
     stage.respond(a=for_seconds(3, body(200, OVERLOADED, stream), then=body(200, CHUNK, stream)))
@@ -260,6 +285,7 @@ async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_a_background_response_counts_its_tokens_once(stage: Stage) -> None:
     done = body(200, b'{"id":"resp_1","output":[],"usage":{"input_tokens":1000,"output_tokens":5}}')
     stage.provider.answers = [body(200, b'{"id":"resp_1","status":"queued","usage":null}'), done, done, done]

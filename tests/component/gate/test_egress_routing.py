@@ -17,13 +17,12 @@ from yarl import URL
 from agentscaler_gate.egress.body import ALL_BODIES_BYTES, MAX_BODY_BYTES
 from agentscaler_gate.egress.hold.retry_rules import QUICK_ERROR_SECONDS
 from agentscaler_gate.egress.upstream import forward_proxy
-from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import status, until_metrics
 from tests.support.gate.egress_stage import BREAKER, Stage, stage
 from tests.support.gate.memory import peak_resident_bytes
-from tests.support.gate.stage import metric
+from tests.support.gate.stage import eventually, metric
 
-pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 __all__ = ["stage"]
 
@@ -43,7 +42,7 @@ def keep_alive_seconds(remote_port: int) -> list[float]:
 async def test_connections_to_providers_have_tcp_keep_alive(stage: Stage) -> None:
     stage.provider.answers = [stage.provider.waits]
     call = asyncio.create_task(stage.call("a"))
-    await until_true(lambda: bool(keep_alive_seconds(stage.provider.port)), "a keep-alive timer")
+    await eventually(lambda: bool(keep_alive_seconds(stage.provider.port)), "a keep-alive timer")
     assert max(keep_alive_seconds(stage.provider.port)) <= 60
     stage.provider.go_on.set()
     assert await call == 200
@@ -95,6 +94,7 @@ def test_socks_proxy_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
     assert "secret" not in str(raised.value)
 
 
+@pytest.mark.clock("real")
 async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stage) -> None:
     """The bodies are five times as large as the buffer."""
     size, available = 6 * MIB, False
@@ -178,6 +178,7 @@ async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened
 
 
 @pytest.mark.full
+@pytest.mark.clock("real")
 async def test_a_client_can_turn_off_the_hold(stage: Stage) -> None:
     stage.respond(a=status(503))
     client = "client.with_options(max_retries=0, default_headers={'X-Agentscaler-Max-Hold': '%s'})"

@@ -21,7 +21,7 @@ from tests.support.gate.stage import (  # noqa: F401 - fixtures
     until,
 )
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 LOAD = "agent_inflight_requests"
 SUCCEEDED = 'agent_requests_total{status="success"}'

@@ -12,7 +12,7 @@ from tests.support.gate.peers_stage import MCP, Stage, eventually, stage  # noqa
 from tests.support.gate.stage import always_runs, gate, http_client, metric, metrics, server  # noqa: F401
 from tests.support.gate.standby_stage import asleep, pod, standby  # noqa: F401
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 FLAG = "--caller-header=X-User"
 BATCH, USER = {"X-User": "secret-batch"}, {"X-User": "secret-user"}

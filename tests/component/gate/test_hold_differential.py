@@ -10,7 +10,7 @@ import pytest
 from benchmarks.gate.cases import REPORTED, drawn, played
 from tests.support.effort import seeds
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = pytest.mark.sends_requests
 
 SEEDS = seeds(24)
 """84 seeds, as with EFFORT=3.5, cover each agent with each fault."""

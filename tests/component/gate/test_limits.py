@@ -19,11 +19,22 @@ from agentscaler_gate.listener_limits import INBOUND
 from agentscaler_gate.transport.address import Address
 from agentscaler_runtime import Runs
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
-from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import EgressGate, Provider, provider  # noqa: F401
-from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client, metric, metrics, raw, server, until  # noqa: F401
+from tests.support.gate.stage import (  # noqa: F401
+    ONE_WORKER,
+    Gate,
+    Server,
+    eventually,
+    gate,
+    http_client,
+    metric,
+    metrics,
+    raw,
+    server,
+    until,
+)
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 TIMEOUT_SECONDS = 2.0
 
@@ -78,6 +89,7 @@ async def impatient(tmp_path: Path, server: Server, monkeypatch: pytest.MonkeyPa
     await asyncio.wait([task])
 
 
+@pytest.mark.clock("real")
 async def test_oversized_headers_get_431_on_every_listener(tmp_path: Path, server: Server) -> None:
     egress = free_port()
     gate = Gate(tmp_path, f"--egress-listen=127.0.0.1:{egress}")
@@ -120,7 +132,7 @@ async def test_a_stalled_client_is_disconnected_and_frees_its_worker(
         await metric(session, impatient, limited(limit), 1)
         async with session.post(f"{impatient.url}/plain") as response:
             assert response.status == 200
-        await until_true(lambda: not server.running, "the agent has no request")
+        await eventually(lambda: not server.running, "the agent has no request")
         assert (await metrics(session, impatient))["agent_background_work"] == 0
     if limit != "reader_timeout":
         assert (await received(stalled)).startswith(b"HTTP/1.1 408 ")
@@ -137,7 +149,7 @@ async def test_no_timeout_applies_to_a_healthy_client(impatient: Gate, server: S
         await reader.readuntil(b"POST 1")
         writer.write(b"\r\n")
         runs = [asyncio.create_task(session.post(f"{url}/waits"))]
-        await until_true(lambda: server.running == 3, "the agent has the run")
+        await eventually(lambda: server.running == 3, "the agent has the run")
         runs.append(asyncio.create_task(session.post(f"{url}/upload", data=bytes(1_000_000))))
         runs.append(asyncio.create_task(session.post(f"{url}/plain", data=b"x", expect100=True)))
         await metric(session, impatient, "agent_queue_depth", 2)
@@ -155,11 +167,12 @@ async def test_no_timeout_applies_to_a_healthy_client(impatient: Gate, server: S
 
 
 @pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
+@pytest.mark.clock("real")
 async def test_queued_clients_that_disconnect_leave_the_queue_whatever_their_body_size(
     gate: Gate, server: Server, http_client: ClientSession, send: Callable[[int, bytes], socket.socket]
 ) -> None:
     first = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
-    await until_true(lambda: server.running == 1, "the agent has the first run")
+    await eventually(lambda: server.running == 1, "the agent has the first run")
     sizes = (60_000, 70_000, 150_000, 1_000_000, 20_000_000)
     clients = [send(gate.listen_port, post("/upload", size) + bytes(size)) for size in sizes]
     await metric(http_client, gate, "agent_queue_depth", len(sizes))
@@ -172,11 +185,12 @@ async def test_queued_clients_that_disconnect_leave_the_queue_whatever_their_bod
 
 
 @pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
+@pytest.mark.clock("real")
 async def test_a_run_does_not_start_if_its_client_has_just_left(
     gate: Gate, server: Server, http_client: ClientSession, send: Callable[[int, bytes], socket.socket]
 ) -> None:
     first = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
-    await until_true(lambda: server.running == 1, "the agent has the first run")
+    await eventually(lambda: server.running == 1, "the agent has the first run")
     client = send(gate.listen_port, post("/upload", 20_000_000) + bytes(20_000_000))
     assert b"HTTP/1.1 ".startswith(await asyncio.get_running_loop().sock_recv(client, 100))
     client.close()  # it has read the probe, so its host sends no reset
@@ -200,7 +214,7 @@ async def test_a_burst_of_provider_calls_waits_for_memory(
             await until(session, f"{gate.egress_url}/", 404)
             clients = [send(gate.port, post("/openai/v1/embeddings", 2) + b"{}") for _ in range(calls)]
             await until(session, f"{gate.admin_url}/livez", 200)
-            await until_true(lambda: provider.running >= 60, "the first calls reach the provider")
+            await eventually(lambda: provider.running >= 60, "the first calls reach the provider")
             provider.go_on.set()
             assert [(await received(each))[:12] for each in clients] == [b"HTTP/1.1 200"] * calls
             assert (await metrics(session, gate))[limited("memory")] == 0
@@ -270,7 +284,7 @@ async def test_a_rejection_is_readable_for_the_origins_that_the_agent_allows(
 
     server.preflight = preflight  # type: ignore[attr-defined]
     first = asyncio.create_task(http_client.post(f"{gate.url}/waits"))
-    await until_true(lambda: server.running == 1, "the agent has the first run")
+    await eventually(lambda: server.running == 1, "the agent has the first run")
     for origin, allowed in (("https://app.test", True), ("https://other.test", False)):
         (await http_client.options(f"{gate.url}/preflight", headers={"Origin": origin})).release()
         async with http_client.post(f"{gate.url}/plain", headers={"Origin": origin}) as response:
@@ -281,6 +295,7 @@ async def test_a_rejection_is_readable_for_the_origins_that_the_agent_allows(
     (await first).release()
 
 
+@pytest.mark.clock("real")
 async def test_an_early_413_is_passed_on_although_the_agent_resets_the_connection(gate: Gate) -> None:
     async def agent(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with suppress(asyncio.IncompleteReadError):

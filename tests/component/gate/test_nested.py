@@ -21,7 +21,7 @@ from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
 from tests.support.gate.peers_stage import eventually
 from tests.support.gate.stage import Gate, Server, metric, metrics, until
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 AGENT = """
 import sys, threading, time, urllib.request
@@ -57,6 +57,7 @@ async def start(stack: AsyncExitStack, session: ClientSession, directory: Path, 
     return gate
 
 
+@pytest.mark.clock("real")
 async def test_parents_that_hold_all_workers_finish_and_long_runs_keep_the_limit(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:

@@ -16,7 +16,7 @@ from tests.support.gate.egress import Provider
 from tests.support.gate.peers_stage import eventually
 from tests.support.gate.stage import Server, until
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 
 @pytest.mark.parametrize("is_remote", [True, False])

@@ -11,7 +11,7 @@ from aiohttp import web
 from agentscaler_gate.peers.health import MAX_FAILURES
 from tests.support.gate.peers_stage import Stage, stage  # noqa: F401 - fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 ERROR = b'data: {"type": "error", "errorText": "wrong key"}\n\n'
 

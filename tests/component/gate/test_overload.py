@@ -13,7 +13,7 @@ from harness.process import free_port
 from tests.support.gate.peers_stage import Pod, PodServer, Stage, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 ACCEPTED, PROBES, SLOW = "agent_accepted_concurrency", "agent_probes_total", "agent_slow_probes_total"
 KUBELET = {"User-Agent": "kube-probe/1.34"}

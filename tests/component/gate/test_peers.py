@@ -17,7 +17,7 @@ from agentscaler_gate.peers.health import MAX_FAILURES
 from agentscaler_gate.peers.protocol import Call
 from tests.support.gate.peers_stage import READY, Stage, eventually, stage  # noqa: F401 - fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 SUCCESSES = 'agent_requests_total{status="success"}'
 DECLINED = 'agent_peer_offers_total{outcome="declined"}'
@@ -84,6 +84,7 @@ async def test_bodies_stream_and_disconnects_propagate(stage: Stage) -> None:
         await a.request("/cut")
 
 
+@pytest.mark.clock("real")
 async def test_a_run_on_a_killed_peer_fails_and_is_not_repeated(stage: Stage) -> None:
     a, b = await stage.group("ab")
     await a.occupy()
@@ -177,6 +178,7 @@ async def test_a_pod_that_fails_its_readiness_probe_gets_no_run(stage: Stage) ->
     assert (await run).text == "b"
 
 
+@pytest.mark.clock("real")
 async def test_a_frozen_peer_holds_back_no_run(stage: Stage) -> None:
     a, b, c = await stage.group("abc")
     await a.occupy()

@@ -17,7 +17,7 @@ from agentscaler_gate.transport.port import Port
 from agentscaler_gate.transport.violations import Violations
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 
 @pytest.fixture

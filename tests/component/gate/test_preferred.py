@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.gate.peers_stage import MCP, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 ACCEPTED = 'agent_peer_offers_total{outcome="accepted"}'
 DECLINED = 'agent_peer_offers_total{outcome="declined"}'
@@ -49,6 +49,7 @@ async def test_new_runs_move_to_a_peer_only_while_it_is_below_the_preferred_numb
     assert b.agent.most == 1
 
 
+@pytest.mark.clock("real")
 async def test_runs_start_locally_if_the_peer_is_frozen_or_gone(stage: Stage) -> None:
     a, b = await pair(stage)
     b.signal(signal.SIGSTOP)

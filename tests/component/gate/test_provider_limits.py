@@ -9,12 +9,11 @@ from aiohttp import ClientConnectionError, ClientError, ClientSession, web
 
 from agentscaler_gate.command import gate as gate_command
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.agents.stage import until as until_true
 from tests.support.gate.egress import EgressGate, provider, status, well
 from tests.support.gate.egress_stage import BREAKER, Stage
-from tests.support.gate.stage import Server, always_runs, metric, metrics, until
+from tests.support.gate.stage import Server, always_runs, eventually, metric, metrics, until
 
-pytestmark = [pytest.mark.xdist_group("egress"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 __all__ = ["provider"]
 
@@ -32,7 +31,7 @@ async def stage(tmp_path, provider, request):
         async with ClientSession() as session:
             await until(session, f"{gate.admin_url}/readyz", 200)
             run = asyncio.create_task(session.post(f"{gate.url}/waits"))
-            await until_true(lambda: agent.seen, "the run reaches the agent")
+            await eventually(lambda: agent.seen, "the run reaches the agent")
             yield Stage(gate, provider, session)
             agent.go_on.set()
             (await run).close()

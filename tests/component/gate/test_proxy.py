@@ -1,4 +1,4 @@
-"""The gate as a real process with real connections: what it limits, and what it must forward unchanged."""
+"""A real gate with real connections: what it limits, and what it must forward unchanged."""
 
 # ruff: noqa: F811 - test parameters have the names of the imported fixtures
 from __future__ import annotations
@@ -31,13 +31,14 @@ from agentscaler_gate.serve import Options, serve
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.transport.agent import CONNECT_WAIT_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
-from tests.support.agents.stage import until as until_true
+from tests.support.forked import ForkedProcess
 from tests.support.gate.stage import (  # noqa: F401
     ONE_WORKER,
     ROOT,
     Gate,
     Server,
     always_runs,
+    eventually,
     gate,
     http_client,
     metric,
@@ -47,7 +48,7 @@ from tests.support.gate.stage import (  # noqa: F401
     until,
 )
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 PIECE = 1 << 20
 
@@ -190,6 +191,7 @@ async def test_stream_is_not_buffered_and_its_client_may_leave_after_the_last_ev
     await metric(http_client, gate, "agent_inflight_requests", 0)
 
 
+@pytest.mark.clock("real")
 async def test_an_upload_streams_through(gate: Gate, http_client: ClientSession) -> None:
     before = megabytes(gate)
 
@@ -203,6 +205,7 @@ async def test_an_upload_streams_through(gate: Gate, http_client: ClientSession)
 
 
 @pytest.mark.parametrize("gate", [("--workers=1", *always_runs("waits"))], indirect=True, ids=["one_worker"])
+@pytest.mark.clock("real")
 async def test_queued_uploads_use_little_memory(gate: Gate, server: Server, http_client: ClientSession) -> None:
     """The path is listed, because on a busy machine the first upload can seem slow, and would give up its worker."""
     before = megabytes(gate)
@@ -222,12 +225,12 @@ async def test_queued_uploads_use_little_memory(gate: Gate, server: Server, http
 async def test_client_disconnect_frees_the_worker(gate: Gate, server: Server, http_client: ClientSession) -> None:
     runs = [asyncio.create_task(http_client.post(f"{gate.url}/waits")) for _ in range(2)]
     await metric(http_client, gate, "agent_queue_depth", 1)
-    await until_true(lambda: server.running == 1, "the agent has the first run")
+    await eventually(lambda: server.running == 1, "the agent has the first run")
     for run in runs:
         run.cancel()
     await metric(http_client, gate, "agent_inflight_requests", 0)
     await metric(http_client, gate, "agent_queue_depth", 0)
-    await until_true(lambda: server.gone >= 1 and not server.running, "the cancellation in the agent")
+    await eventually(lambda: server.gone >= 1 and not server.running, "the cancellation in the agent")
     # The queued run may have had the worker briefly, before the gate noticed that its client had left too.
     assert (await metrics(http_client, gate))['agent_requests_total{status="error"}'] in {1, 2}
 
@@ -333,14 +336,7 @@ async def test_terminating_pod_loses_no_run(gate: Gate, server: Server, http_cli
 
     runs = [asyncio.create_task(run()) for _ in range(2)]
     await metric(http_client, gate, "agent_queue_depth", 1)
-    hook = Process(
-        [sys.executable, "-m", "agentscaler", "gate", "--drain", f"--admin=:{gate.admin}"],
-        log=gate.directory / "hook.log",
-        cwd=ROOT,
-    )
-    hook.start()
-    wait_until(lambda: not hook.alive, WAIT_TIMEOUT_SECONDS, "the hook ends")
-    assert hook.returncode == 0
+    (await http_client.post(f"{gate.admin_url}/drain")).release()
     await until(http_client, f"{gate.admin_url}/readyz", 503)
     drained = asyncio.create_task(until(http_client, f"{gate.admin_url}/drained", 200))
     await asyncio.sleep(1)  # After the minimum drain time, a new run can only arrive on an existing connection.
@@ -352,7 +348,25 @@ async def test_terminating_pod_loses_no_run(gate: Gate, server: Server, http_cli
     assert await drained == "drained\n"
     assert gate.process.alive
     gate.process.signal(signal.SIGTERM)
-    wait_until(lambda: not gate.process.alive, WAIT_TIMEOUT_SECONDS, "the gate ends")
+    await eventually(lambda: not gate.process.alive, "the gate ends")
+    assert gate.process.returncode == 0
+
+
+@pytest.mark.clock("real")
+async def test_the_hook_drains_a_gate_process_and_sigterm_ends_it(gate: Gate, http_client: ClientSession) -> None:
+    hook = Process(
+        [sys.executable, "-m", "agentscaler", "gate", "--drain", f"--admin=:{gate.admin}"],
+        log=gate.directory / "hook.log",
+        cwd=ROOT,
+    )
+    hook.start()
+    wait_until(lambda: not hook.alive, WAIT_TIMEOUT_SECONDS, "the hook ends")
+    assert hook.returncode == 0
+    await until(http_client, f"{gate.admin_url}/readyz", 503)
+    assert await until(http_client, f"{gate.admin_url}/drained", 200) == "drained\n"
+    assert gate.process.alive
+    gate.process.signal(signal.SIGTERM)
+    await eventually(lambda: not gate.process.alive, "the gate ends")
     assert gate.process.returncode == 0
 
 
@@ -455,7 +469,7 @@ def test_the_old_flag_names_are_aliases() -> None:
     ],
 )
 def test_invalid_option_exits_2_with_a_remedy(tmp_path: Path, option: str, expected: str) -> None:
-    process = Process([sys.executable, "-m", "agentscaler", "gate", option], log=tmp_path / "gate.log", cwd=ROOT)
+    process = ForkedProcess([sys.executable, "-m", "agentscaler", "gate", option], log=tmp_path / "gate.log", cwd=ROOT)
     process.start()
     wait_until(lambda: not process.alive, WAIT_TIMEOUT_SECONDS, "it ends")
     assert process.returncode == 2

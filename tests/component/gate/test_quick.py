@@ -18,7 +18,7 @@ from agentscaler_runtime.signature import Signature
 from tests.support.gate.peers_stage import Pod, Stage, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 IN_FLIGHT, QUEUED = "agent_inflight_requests", "agent_queue_depth"
 

@@ -15,7 +15,7 @@ from aiohttp import ClientSession, web
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.stage import ONE_WORKER, Gate, Server, gate, http_client, metric, server, until  # noqa: F401 - fixtures
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 one_worker = pytest.mark.parametrize(
     "gate", [(*ONE_WORKER, "--run-path=/chat", "--queue-size=1")], indirect=True, ids=["one_worker"]

@@ -14,18 +14,18 @@ from agentscaler_gate.peers.scout import PAUSE_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import MCP, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 PREFERRED, SCOUT_RUNS, DAY = 3, 6, 86_400
 
 
 async def start_with_scout(stage: Stage, names: str) -> tuple[Pod, list[Pod]]:
     """Start pods with a scout. Return the one to which they all send their runs, and the others."""
-    if (seconds := -time.time() % DAY) < 120:  # the scout is about to change
-        await asyncio.sleep(seconds)
+    # The scout changes at each multiple of the horizon on the wall clock. Choose one for which that is far away.
+    horizon = max(range(DAY - 10, DAY), key=lambda seconds: -time.time() % seconds)
     pods = await stage.group(names)
     workers = {"maxConcurrent": 10, "preferredConcurrent": PREFERRED, "trialConcurrent": SCOUT_RUNS}
-    await asyncio.gather(*(pod.tune(workers=workers, measurement={"horizonSeconds": DAY}) for pod in pods))
+    await asyncio.gather(*(pod.tune(workers=workers, measurement={"horizonSeconds": horizon}) for pod in pods))
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         # On a busy machine, a reply can come too late.
         while len(served := {(await pod.request("/who")).text for pod in pods}) > 1:  # noqa: ASYNC110
@@ -70,13 +70,19 @@ async def test_one_pod_fills_to_the_scouts_number_and_the_others_take_the_rest(s
     assert {each.status for each in await asyncio.gather(*runs)} == {200}
 
 
-async def test_connections_and_sessions_stay_and_a_refusing_or_frozen_scout_is_left_alone(stage: Stage) -> None:
+async def test_connections_and_sessions_stay_and_a_refusing_scout_is_left_alone_for_a_while(stage: Stage) -> None:
     scout, [other] = await start_with_scout(stage, "ab")
     assert await through(other, scout) != "close"
     session = (await other.request("/mcp", "GET")).headers[MCP]
     assert (await other.request("/who", headers={MCP: session})).text == other.agent.name
     await through(other, scout, "/health?status=429")
     assert (await other.request("/who")).text == other.agent.name
+    await through(other, scout)
+
+
+@pytest.mark.clock("real")
+async def test_a_frozen_scout_is_left_alone(stage: Stage) -> None:
+    scout, [other] = await start_with_scout(stage, "ab")
     await through(other, scout)
     scout.signal(signal.SIGSTOP)
     assert [(await other.request("/who")).text for _ in range(3)] == [other.agent.name] * 3

@@ -23,7 +23,7 @@ from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port
 from tests.support import ROOT
 from tests.support.gate.stage import Gate, metric, metrics, until
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = pytest.mark.sends_requests
 
 LIMIT_BYTES = 128 * 2**20
 LIMITED = 'agent_gate_limited_total{limit="memory"}'

@@ -13,7 +13,7 @@ from agentscaler_gate.peers.members import RESTART_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.peers_stage import MCP, READY, Pod, Stage, eventually, stage  # noqa: F401 - fixture
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 INITIALIZE = {"jsonrpc": "2.0", "id": 0, "method": "initialize"}
 CALL = {"jsonrpc": "2.0", "id": 1, "method": "tools/call"}
@@ -151,6 +151,7 @@ async def test_a_busy_session_cannot_prolong_a_drain_forever(stage: Stage) -> No
 
 
 @pytest.mark.parametrize("fault", ["stall", "restart"])
+@pytest.mark.clock("real")
 async def test_no_session_moves_while_its_gate_is_away(stage: Stage, fault: str) -> None:
     a, b, c = await stage.group("abc", CUSTOM)
     sessions = [await initialize(a), *({"X-Chat": str(chat)} for chat in range(12))]

@@ -18,7 +18,7 @@ from tests.support.effort import FULL
 from tests.support.gate.peers_stage import Pod, stage  # noqa: F401 - a fixture
 from tests.support.gate.standby_stage import Standby
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 SERVICES, CYCLES = 5, 20 if FULL else 2
 """With FULL=1, there are 100 cycles in all."""
@@ -125,6 +125,7 @@ async def test_no_request_is_lost_or_repeated(stage, tmp_path):  # noqa: F811
     print(f"{SERVICES * CYCLES} cycles, {sum(len(each.results) for each in services)} requests")
 
 
+@pytest.mark.clock("real")
 async def test_a_killed_standby_fails_only_the_requests_that_it_held(stage, tmp_path):  # noqa: F811
     service = Service(0, tmp_path, stage.client)
     try:

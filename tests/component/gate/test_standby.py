@@ -17,7 +17,7 @@ from tests.support.gate.peers_stage import MCP, READY, eventually, stage  # noqa
 from tests.support.gate.stage import until
 from tests.support.gate.standby_stage import Standby, asleep, pod, standby  # noqa: F401 - fixtures
 
-pytestmark = [pytest.mark.xdist_group("gates"), pytest.mark.sends_requests]
+pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 IDLE = "agent_idle_seconds"
 LISTEN = {"jsonrpc": "2.0", "id": 1, "method": "subscriptions/listen"}
@@ -191,6 +191,7 @@ async def test_it_gets_traffic_only_after_it_has_reached_a_gate(standby, pod):
     assert await standby.held() == Report()
 
 
+@pytest.mark.clock("real")
 async def test_a_request_waits_if_the_listed_pod_is_gone_but_is_never_sent_twice(standby, stage):
     gone, new = stage.create("ab")
     await stage.start([new], [])

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import math
 import subprocess
 import time
 from collections import Counter
@@ -22,7 +21,7 @@ from tests.support.gate.stage import Server, always_runs, metric, until
 
 BREAKER = 'agent_provider_breaker_state{provider="openai"}'
 SDK_PROGRAM = """
-import asyncio, sys, time, openai
+import asyncio, sys, openai
 
 async def main():
     client = openai.AsyncOpenAI(base_url=sys.argv[1], api_key="key")
@@ -34,9 +33,7 @@ async def main():
         except openai.APIStatusError as error:
             return error.status_code
 
-    began = time.monotonic()
     print(STATEMENT)
-    print(time.monotonic() - began)
 
 asyncio.run(main())
 """
@@ -48,8 +45,11 @@ class Stage:
     provider: Provider
     session: ClientSession
 
-    async def call(self, model: str, key: str = "key", path: str = "chat/completions") -> int:
-        url, headers = f"{self.gate.egress_url}/openai/v1/{path}", {"Authorization": f"Bearer {key}"}
+    async def call(
+        self, model: str, key: str = "key", path: str = "chat/completions", headers: dict[str, str] | None = None
+    ) -> int:
+        url = f"{self.gate.egress_url}/openai/v1/{path}"
+        headers = {"Authorization": f"Bearer {key}", **(headers or {})}
         async with self.session.post(url, json={"model": model}, headers=headers) as response:
             await response.read()
             return response.status
@@ -58,18 +58,14 @@ class Stage:
         async with self.session.post(f"{self.gate.url}/{path}") as response:
             return response.status
 
-    async def sdk(self, expression: str, within_seconds: float = math.inf) -> str:
-        """Evaluate an expression with the OpenAI SDK, and return its printed value.
-
-        The time limit excludes installing and importing the SDK, which take long on a busy machine.
-        """
+    async def sdk(self, expression: str) -> str:
+        """Evaluate an expression with the OpenAI SDK, and return its printed value. This needs the real clock."""
         python = await asyncio.to_thread(ensure, "openai", ROOT / "benchmarks/gate/openai.lock")
         program = SDK_PROGRAM.replace("STATEMENT", expression)
         process = await asyncio.create_subprocess_exec(
             python, "-c", program, f"{self.gate.egress_url}/openai/v1", stdout=subprocess.PIPE
         )
-        value, seconds = (await process.communicate())[0].decode().splitlines()
-        assert float(seconds) < within_seconds
+        [value] = (await process.communicate())[0].decode().splitlines()
         return value
 
     def respond(self, **by_model: Responder) -> None:

@@ -5,9 +5,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import json
-import os
 import signal
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -18,7 +17,7 @@ from aiohttp import ClientSession, TCPConnector, web
 from multidict import CIMultiDictProxy
 
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.gate.stage import ONE_WORKER, Gate, Server, always_runs, metric, metrics, until
+from tests.support.gate.stage import ONE_WORKER, Gate, Server, always_runs, eventually, metric, metrics, until
 
 READY = 'agent_peers{state="ready"}'
 MCP = "Mcp-Session-Id"
@@ -185,7 +184,7 @@ class Pod(Gate):
             return await response.text()
 
     def signal(self, number: signal.Signals) -> None:
-        os.kill(self.process.pid, number)
+        self.process.signal(number)
 
 
 class Stage:
@@ -232,9 +231,3 @@ async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
                     await task
     for log in tmp_path.glob("*/gate.log"):  # noqa: ASYNC240 (the test has ended)
         assert "Traceback" not in log.read_text()
-
-
-async def eventually(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
-        while not condition():  # noqa: ASYNC110 (any condition)
-            await asyncio.sleep(0.02)

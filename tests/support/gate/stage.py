@@ -1,11 +1,12 @@
-"""A real gate process in front of a fake agent."""
+"""A real gate in front of a fake agent. On the real clock it is a process, and on a virtual clock a task."""
 
 from __future__ import annotations
 
 import asyncio
 import gzip
 import sys
-from collections.abc import AsyncIterator, Iterator
+import time
+from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 
 import pytest
@@ -18,8 +19,10 @@ from aiohttp import (
 )
 
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
+from tests.event_loop import is_clock_virtual
 from tests.support import ROOT
 from tests.support.forked import ForkedProcess
+from tests.support.gate.in_process import GateTask
 
 
 def always_runs(*names: str) -> tuple[str, ...]:
@@ -140,7 +143,7 @@ class Server:
 
 
 class Gate:
-    """A gate process in front of the fake agent."""
+    """A gate in front of the fake agent."""
 
     launcher = ForkedProcess
 
@@ -153,7 +156,8 @@ class Gate:
             f"--admin=127.0.0.1:{self.admin}",
             f"--settings-dir={directory}",
         ]
-        self.process = self.launcher([*argv, "--drain-seconds=0.5", *more], log=directory / "gate.log", cwd=ROOT)
+        launcher = GateTask if is_clock_virtual() else self.launcher
+        self.process = launcher([*argv, "--drain-seconds=0.5", *more], log=directory / "gate.log", cwd=ROOT)
         self.url = f"http://127.0.0.1:{self.listen_port}"
         self.admin_url = f"http://127.0.0.1:{self.admin}"
 
@@ -167,7 +171,7 @@ async def server() -> AsyncIterator[Server]:
 
 
 @pytest.fixture
-def gate(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Gate]:
+async def gate(tmp_path: Path, request: pytest.FixtureRequest) -> AsyncIterator[Gate]:
     """The gate. An indirect parameter adds flags."""
     one = Gate(tmp_path, *getattr(request, "param", ()))
     one.process.start()
@@ -184,6 +188,14 @@ async def http_client(gate: Gate, server: Server) -> AsyncIterator[ClientSession
         await until(session, f"{gate.admin_url}/readyz", 200)
         yield session
         server.go_on.set()  # After a failure, an unread upload would keep the session from closing.
+
+
+async def eventually(condition: Callable[[], object], what: str = "the condition") -> None:
+    """Poll until the condition is true."""
+    deadline = time.monotonic() + WAIT_TIMEOUT_SECONDS
+    while not condition():
+        assert time.monotonic() < deadline, f"Timed out waiting for {what}"
+        await asyncio.sleep(0.02)
 
 
 async def until(session: ClientSession, url: str, status: int) -> str:

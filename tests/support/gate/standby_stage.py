@@ -12,8 +12,10 @@ from agentscaler_gate.defaults import PODS_VARIABLE, UID_VARIABLE
 from agentscaler_gate.standby_messages import Backends, Report
 from agentscaler_gate.transport.address import Address
 from harness.process import WAIT_TIMEOUT_SECONDS, free_port
+from tests.event_loop import is_clock_virtual
 from tests.support import ROOT
 from tests.support.forked import ForkedProcess
+from tests.support.gate.in_process import GateTask
 from tests.support.gate.stage import until
 
 OPTIONS = ("--ignore-path=/status/*", "--probe-path=/health", "--probe-path=/.well-known/agent-card.json")
@@ -28,7 +30,8 @@ class Standby:
         argv = [sys.executable, "-m", "agentscaler", "gate", f"--standby={self.file}", "--drain-seconds=0.5"]
         argv += [f"--listen=127.0.0.1:{self.listen_port}", f"--admin=127.0.0.1:{admin}", *options]
         env = {PODS_VARIABLE: f"localhost:{pods.listen_port}", UID_VARIABLE: "pod-uid"} if pods else {}
-        self.process = ForkedProcess(argv, log=directory / "gate.log", cwd=ROOT, env=env)
+        launcher = GateTask if is_clock_virtual() else ForkedProcess
+        self.process = launcher(argv, log=directory / "gate.log", cwd=ROOT, env=env)
 
     def name(self, *ready, starting=(), workers=None, has_failed=False):
         lists = (tuple(Address("127.0.0.1", pod.listen_port) for pod in pods) for pods in (ready, starting))

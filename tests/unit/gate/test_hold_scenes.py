@@ -11,7 +11,7 @@ import pytest
 from benchmarks.baseline import PACKAGES
 from benchmarks.gate.pods import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("gates")]  # one worker runs the scenes
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("hold-scenes")]  # one worker runs the scenes
 
 
 @pytest.fixture(scope="module")

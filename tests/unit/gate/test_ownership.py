@@ -24,6 +24,8 @@ from agentscaler_runtime.json_rpc import Message, read_messages
 from clients.python.tests.support import until
 from tests.support.gate.peer_states import A, B, create, ready, tasks
 
+pytestmark = pytest.mark.clock("virtual")
+
 __all__ = ["tasks"]
 
 OWN = Address("10.0.0.9", 80)

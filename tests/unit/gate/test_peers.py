@@ -35,6 +35,8 @@ from agentscaler_runtime.run_queue import Admission
 from clients.python.tests.support import Clock, settle, until
 from tests.support.gate.peer_states import A, B, create, ready, tasks
 
+pytestmark = pytest.mark.clock("virtual")
+
 __all__ = ["tasks"]  # fixtures
 
 

@@ -4,16 +4,37 @@ from __future__ import annotations
 
 import asyncio
 import socket
+import time
 from contextlib import suppress
 
 import pytest
 
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.event_loop import EventLoop
+from tests.event_loop import EventLoop, is_clock_virtual
 
 
 async def test_asynchronous_tests_use_the_loop() -> None:
     assert isinstance(asyncio.get_running_loop(), EventLoop)
+    assert not is_clock_virtual()
+
+
+@pytest.mark.clock("virtual")
+async def test_a_virtual_clock_skips_idle_time_and_ignores_a_stall() -> None:
+    began = time.monotonic()
+    await asyncio.sleep(3600)
+    await asyncio.to_thread(time.sleep, 0.05)
+    assert time.monotonic() - began == pytest.approx(3600, abs=0.01)
+
+
+@pytest.mark.clock("virtual")
+async def test_a_virtual_clock_skips_no_time_while_the_kernel_has_unsent_data() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        _, writer = await asyncio.open_connection(*listener.getsockname())
+        writer.write(bytes(20_000_000))
+        began = time.perf_counter()
+        await asyncio.sleep(0.2)
+        writer.transport.abort()
+    assert time.perf_counter() - began > 0.1
 
 
 @pytest.mark.parametrize("iterations", range(5))
