@@ -31,11 +31,15 @@ _COLOURS = {
 class _UnpaddedStdout:
     """Standard output without the spaces with which rich fills the lines of a table or an indented block."""
 
+    def __init__(self) -> None:
+        # While rich shows progress, it replaces sys.stdout with a stream that writes to this one.
+        self._stream = sys.stdout
+
     def write(self, text: str) -> None:
-        sys.stdout.write(re.sub(r" +\n", "\n", text))
+        self._stream.write(re.sub(r" +\n", "\n", text))
 
     def flush(self) -> None:
-        sys.stdout.flush()
+        self._stream.flush()
 
 
 def console() -> Console:
