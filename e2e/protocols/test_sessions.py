@@ -14,8 +14,8 @@ from aiohttp import ClientError, ClientSession, TCPConnector, web
 from agentscaler_gate.transport.http import end_to_end
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import Process, free_port
-from tests.support.gate.peers_stage import READY, eventually
-from tests.support.gate.stage import Gate, metric, metrics, until
+from tests.support.gate.peers_stage import READY
+from tests.support.gate.stage import Gate, eventually, metric, metrics, until
 
 CALLS = 12
 
@@ -64,7 +64,8 @@ async def test_a_session_survives_a_scale_out(tmp_path: Path, kind: str) -> None
             argv = [str(each) for each in (*python, HERE / "servers.py", kind, gate.agent_port)]
             start(Process(argv, gate.directory / "agent.log", cwd=gate.directory))
             gate.process.argv.append("--peers=" + ",".join(f"127.0.0.1:{each.listen_port}" for each in gates))
-            start(gate.process)
+            gate.process.start()
+            stack.callback(gate.process.kill)
             await until(session, f"{gate.admin_url}/readyz", 200)
             backends.append(gate)
 

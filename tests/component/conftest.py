@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
 HERE = Path(__file__).parent
 _numbers = count(1)
-WITHOUT_CLUSTER = ("egress", "gates", "servers")
-"""Values of the marker `xdist_group`. These groups wait for minutes and need no control plane."""
+WITHOUT_CLUSTER = "servers"
+"""A value of the marker `xdist_group`. These tests start one server after another, and need no control plane."""
 LONGEST_FIRST = (
     "prometheus-faults",
     "faults",
@@ -66,13 +66,14 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     Groups mostly wait for processes, and ungrouped tests mostly compute. `make test` makes xdist keep this order. By
     default, xdist starts with the groups that have the most tests.
     """
-    groups: dict[str, list[pytest.Item]] = {name: [] for name in (*WITHOUT_CLUSTER, *LONGEST_FIRST)}
+    groups: dict[str, list[pytest.Item]] = {name: [] for name in (WITHOUT_CLUSTER, *LONGEST_FIRST)}
     free: list[pytest.Item] = []
     for item in items:
         group = item.get_closest_marker("xdist_group")
         (groups.setdefault(group.args[0], []) if group else free).append(item)
-    first, split = [groups.pop(name) for name in WITHOUT_CLUSTER], round((1 - LAST_SHARE) * len(free))
-    items[:] = chain(*first, free[:split], *groups.values(), free[split:])
+    first = groups.pop(WITHOUT_CLUSTER)
+    split = round((1 - LAST_SHARE) * len(free))
+    items[:] = chain(first, free[:split], *groups.values(), free[split:])
 
 
 @pytest.fixture(autouse=True)

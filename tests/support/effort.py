@@ -7,7 +7,7 @@ twenty times as many examples, and new ones. `SEED=n` adds n to every seed.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from math import ceil
 from typing import TypeVar
 
@@ -37,7 +37,7 @@ def seed_cases(count: int) -> list[object]:
     return [pytest.param(each, marks=[pytest.mark.full] * (FULL and each >= first_full)) for each in seeds(count)]
 
 
-def costly_cases(cases: Iterable[object]) -> list[object]:
+def costly_cases(cases: Iterable[object]) -> Sequence[object]:
     """Return `sampled` as test parameters. Their file needs no marker `varies`, so CI runs each case once."""
     parameters = []
     for position, case in enumerate(cases):

@@ -21,6 +21,13 @@ _current: ContextVar[GateTask | None] = ContextVar("gate", default=None)
 """The gate to which a task or a callback belongs. Those that it starts inherit the value."""
 
 
+class _CanceledOnce(asyncio.Task):
+    """A task that ignores further cancellations. The one at the end of a test would interrupt its cleanup."""
+
+    def cancel(self, msg=None) -> bool:
+        return not self.cancelling() and super().cancel(msg)
+
+
 class GateTask:
     """The part of `harness.process.Process` that needs no process."""
 
@@ -43,7 +50,7 @@ class GateTask:
         assert self._task is None, "Only a process can be restarted."
         self.log.touch()
         asyncio.get_running_loop().add_signal_handler = _add_signal_handler
-        self._task = asyncio.create_task(self._run())
+        self._task = _CanceledOnce(self._run())
 
     def signal(self, number: signal.Signals) -> None:
         """Deliver a signal for which the gate has a handler."""
