@@ -81,19 +81,17 @@ class Pace:
         return UTILIZATION * self.first_pods * THREADS / RUN_SECONDS
 
 
-DEFAULT = Pace(
-    services=tuple(
-        Service(shape, is_gated)
-        for shape in ("post-stream", "get-stream", "websocket", "job")
-        for is_gated in (False, True)
-    ),
-    first_pods=3,
-    max_pods=16,
-    steady_seconds=360,
-    notice_seconds=60,
-    meet_seconds=660,
-    keep_seconds=240,
-)
+def default_pace(*shapes: Shape) -> Pace:
+    """Return the pace for default settings, with and without a gate. Two cores can serve about two shapes at once."""
+    return Pace(
+        services=tuple(Service(shape, is_gated) for shape in shapes for is_gated in (False, True)),
+        first_pods=3,
+        max_pods=16,
+        steady_seconds=360,
+        notice_seconds=60,
+        meet_seconds=660,
+        keep_seconds=240,
+    )
 
 
 @dataclass(frozen=True)
@@ -270,6 +268,8 @@ def play(cluster: KindCluster, namespace: str, pace: Pace) -> None:
 
     def run(service: Service) -> None:
         outcome = adopt_and_double(cluster, namespace, service, pace)
+        # The next shapes need the CPU.
+        cluster.kubectl("delete", f"--namespace={namespace}", "agd,deployment", service.name, "--wait=false")
         doubling = f"the load doubled at {outcome.doubled - outcome.seen.began:.0f} s"
         timeline = f"{doubling}; advice: {outcome.advice or 'none'}\n{outcome.seen.table(ROW_SECONDS)}"
         print(f"\n{service.name}\n{timeline}")

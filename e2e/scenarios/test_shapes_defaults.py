@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from harness.kind.cluster import KindCluster
+    from harness.load_clients import Shape
 
 POD_MONITOR = {
     "apiVersion": "monitoring.coreos.com/v1",
@@ -34,6 +35,9 @@ def cluster() -> Iterator[KindCluster]:
         yield running
 
 
-def test_every_shape_meets_its_objective_after_its_load_has_doubled(cluster: KindCluster, namespace: str) -> None:
+@pytest.mark.parametrize("pair", [("websocket", "get-stream"), ("job", "post-stream")], ids=" and ".join)
+def test_every_shape_meets_its_objective_after_its_load_has_doubled(
+    cluster: KindCluster, namespace: str, pair: tuple[Shape, Shape]
+) -> None:
     cluster.apply(workload.in_namespace(namespace, POD_MONITOR))
-    shapes.play(cluster, namespace, shapes.DEFAULT)
+    shapes.play(cluster, namespace, shapes.default_pace(*pair))
