@@ -87,7 +87,18 @@ def explain_load(ctx: DecisionContext, forecast: Forecast, replicas: int, worker
     is_worker_count = workers in {None, forecast.effective_concurrency} and not ctx.has_unknown_capacity
     capacity = counted(forecast.effective_concurrency, "worker" if is_worker_count else "concurrent run")
     suffix = " each" if replicas > 1 else ""
+    if replicas > ctx.current.replicas and _awaits_more_workers(ctx, forecast, workers):
+        suffix += ", unless the added workers turn out to serve them"
     return f"{need} with {capacity}{suffix}"
+
+
+def _awaits_more_workers(ctx: DecisionContext, forecast: Forecast, workers: int | None) -> bool:
+    """Return whether the pods get more workers, which count only once they report them.
+
+    An asynchronous agent then needs fewer pods, and the next decision cancels the rest. One with threads needs all.
+    """
+    is_sized_for_old_workers = forecast.effective_concurrency == ctx.value(SignalName.WORKER_LIMIT)
+    return ctx.limits_runs and is_sized_for_old_workers and (workers or 0) > forecast.effective_concurrency
 
 
 def _is_concurrency_assumed(ctx: DecisionContext) -> bool:

@@ -63,7 +63,7 @@ def test_first_summary_names_unset_values_and_its_cause_once() -> None:
     ("running", "queued", "start", "end"),
     [
         (1.0, 1.0, "1 running and 1 queued run ", " need 1 replica with 4 workers"),
-        (8.0, 30.0, "8 running and 30 queued runs ", " replicas with 4 concurrent runs each"),
+        (8.0, 30.0, "8 running and 30 queued runs ", " runs each, unless the added workers turn out to serve them"),
     ],
 )
 def test_need_agrees_with_its_numbers(running: float, queued: float, start: str, end: str) -> None:
