@@ -91,6 +91,8 @@ class Capacity:
     """How much of its CPU limit a pod uses."""
     probes: Utilization = Utilization()
     """How many of a pod's readiness probes are slow, which shows a blocked event loop."""
+    have_probes_failed: bool = False
+    """Whether a pod has lost its readiness since slow probes began to limit the runs."""
     has_cohort_counters: bool | None = None
     """Whether the pods export the cohort counters, as gates and client libraries do; None until that is known."""
     horizon_seconds: int | None = None

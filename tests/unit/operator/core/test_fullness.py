@@ -138,11 +138,28 @@ def test_a_high_limit_of_the_agent_does_not_prove_that_concurrency():
     assert hold(loop(proven=12.0), 12, runs=10, accepted_concurrency=50).preferred_runs == 12
 
 
+def lose_readiness(world):
+    target = world.target
+    world.target = replace(target, pods=(Pod("pod-1", 0.0, was_ready=True),))
+    hold(world, 1, runs=9)
+    world.target = target
+
+
+def test_slow_probes_do_not_overrule_a_measurement_while_none_fails():
+    world = loop(proven=8.0)
+    hold(world, 12, runs=1, slow_probes=0.1)
+    decision = hold(world, 20, runs=9, slow_probes=0.9)
+    found = lowest_ceiling(decision.state.capacity)
+    assert (found.source, found.runs, decision.preferred_runs) == (Source.PROOF, 8, 8)
+
+
 @pytest.mark.parametrize(("sign", "source"), [("cpu", Source.CPU), ("slow_probes", Source.PROBES)])
 def test_a_resource_that_runs_fill_overrides_the_proof_until_it_has_room_again(sign, source):
     world = loop(proven=8.0)
     hold(world, 12, runs=1, **{sign: 0.1})
-    decision = hold(world, 20, runs=9, **{sign: 0.9})
+    hold(world, 10, runs=9, **{sign: 0.9})
+    lose_readiness(world)
+    decision = hold(world, 10, runs=9, **{sign: 0.9})
     found = lowest_ceiling(decision.state.capacity)
     assert (found.source, found.runs) == (source, pytest.approx(7, abs=1))
     assert decision.settings.replicas >= 5

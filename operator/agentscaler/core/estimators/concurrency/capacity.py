@@ -184,7 +184,8 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
 
     - The ceiling from the open calls is at least the proven concurrency.
     - The ceiling from the CPU is at least half of the proven concurrency.
-    - Slow probes are ignored if they say that a pod is full below the proven concurrency.
+    - Slow probes are ignored if they say that a pod is full below the proven concurrency. Otherwise they plan a pod
+      for fewer runs than were measured only after a probe has failed.
     """
     proven = capacity.proven_concurrency
 
@@ -208,7 +209,7 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     if probes_full_at is not None and 0 < probes_full_at < inf:
         agrees_with_proof = proven <= 1 or probes_full_at >= proven  # One run counts as proven without evidence.
         if agrees_with_proof:
-            yield _ceiling_for_utilization(probes_full_at, Source.PROBES)
+            yield _ceiling_for_probes(capacity, probes_full_at)
 
     curve_ceiling = capacity.ceiling
     if curve_ceiling:
@@ -217,6 +218,22 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
         reports_no_run_times = capacity.has_cohort_counters is False
         admitted = curve_ceiling if reports_no_run_times else _one_step_above(curve_ceiling)
         yield Ceiling(curve_ceiling, admitted, Source.CURVE)
+
+
+def _ceiling_for_probes(capacity: Capacity, full_at: float) -> Ceiling:
+    """Return the ceiling from slow probes. Until a probe fails, it is not below a direct measurement.
+
+    A busy node also delays probes. For example, they suggest 3 runs, but run times and open calls show that a pod
+    serves 4 at full speed. The pod is planned for 4.
+    """
+    from_probes = _ceiling_for_utilization(full_at, Source.PROBES)
+    if capacity.have_probes_failed:
+        return from_probes
+    measurements = (
+        from_probes._replace(runs=capacity.knee.ceiling or 0, source=Source.CALLS),
+        from_probes._replace(runs=int(capacity.proven_concurrency), source=Source.PROOF),
+    )
+    return max(from_probes, *measurements, key=lambda found: found.runs)
 
 
 def _ceiling_for_utilization(full_at: float, source: Source) -> Ceiling:

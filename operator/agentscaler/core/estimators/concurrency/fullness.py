@@ -48,7 +48,8 @@ def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned_runs: int) 
             cpu=Utilization(lowest=capacity.cpu.lowest),
             probes=Utilization(lowest=capacity.probes.lowest),
         )
-    return _with_utilizations(ctx, with_refusals(ctx, capacity), planned_runs)
+    capacity = _with_utilizations(ctx, with_refusals(ctx, capacity), planned_runs)
+    return _with_failed_probes(ctx, capacity)
 
 
 def _queues_overflow_without_remedy(ctx: DecisionContext) -> bool:
@@ -89,6 +90,12 @@ def _with_utilizations(ctx: DecisionContext, capacity: Capacity, planned_runs: i
             probes = with_sample(probes, weight, runs_per_pod, slow_probe_rate / probe_rate, planned_runs)
 
     return replace(capacity, cpu=cpu, probes=probes)
+
+
+def _with_failed_probes(ctx: DecisionContext, capacity: Capacity) -> Capacity:
+    """Remember that a pod has lost its readiness, for as long as slow probes limit the runs."""
+    has_failed = capacity.have_probes_failed or any(pod.was_ready for pod in ctx.target.pods)
+    return replace(capacity, have_probes_failed=has_failed and capacity.probes.full_at is not None)
 
 
 def _is_free_of_startups(ctx: DecisionContext) -> bool:
