@@ -11,7 +11,7 @@ from rich.text import Text
 from agentscaler.api.conditions import ConditionType
 from agentscaler.core.estimators.slo.definitions import OBJECTIVES
 from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
-from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Health
 from agentscaler_cli.common.formatting import DASH, plain_table, quantity
 

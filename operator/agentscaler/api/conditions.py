@@ -495,7 +495,8 @@ class Reason(StrEnum):
     in by small steps. To skip them, set `spec.tuning.workers.initial` to the runs that a pod serves at full speed."""
     CAPACITY_TRIAL = "CapacityTrial"
     """On decisions. Runs are backlogged, and the operator tests whether more pods, or else fewer workers, complete more
-    runs. Without a gate, it also tests more pods while most scrapes time out, and undoes a scale-in that did harm."""
+    runs. Without a gate, it also tests more pods while most scrapes time out, and keeps the pods that a harmful
+    scale-in has shown to be needed."""
     CONCURRENCY_CEILING = "ConcurrencyCeiling"
     """On decisions. Above `status.capacity.concurrencyCeiling` concurrent runs, a pod adds latency but no throughput,
     or its agent refuses runs. Workers are capped at or a little above it. To run fewer pods, enlarge the agent's thread

@@ -74,7 +74,35 @@ def _drop_trials(plain: Plain) -> None:
             plain["latency_limit"] = {"concurrency": old["latency_concurrency"]}
 
 
-STEPS: Final[tuple[Step, ...]] = (_migrate_manual_replicas, _merge_worker_caps, _flatten_last_minutes, _drop_trials)
+def _merge_searches(plain: Plain) -> None:
+    """Merge the experiment with more pods and the served load into `search`, so that their pods stay.
+
+    A test in progress is dropped. Its pods stay for an hour, as those of a finished test do.
+    """
+    experiment = plain.pop("experiment", None) or {}
+    served = plain.pop("served", None) or {}
+    version, *targets = experiment.get("subject", "").rsplit(" ", 2)
+    search: Plain = {"version": served.get("version") or version, "targets": " ".join(targets)}
+    if pods_per_rate := experiment.get("pods_per_rate"):
+        search["limit"] = 1 / pods_per_rate
+        search["sign"] = "errors" if experiment.get("objective") == "errorRate" else "latency"
+        search["pause"] = {"at": plain.get("decided_at", 0.0), "seconds": 3600.0}
+    if run_seconds := served.get("run_seconds"):
+        search["good"] = served.get("runs_per_pod", 0.0) / run_seconds
+        search["usual"] = {"load": search["good"], "run_seconds": run_seconds}
+    if "pause" in served and "limit" not in search and search.get("good"):  # A step beyond that load has done harm.
+        search |= {"limit": search["good"], "sign": "waits", "pause": served["pause"]}
+    if experiment or served:
+        plain["search"] = search
+
+
+STEPS: Final[tuple[Step, ...]] = (
+    _migrate_manual_replicas,
+    _merge_worker_caps,
+    _flatten_last_minutes,
+    _drop_trials,
+    _merge_searches,
+)
 """The first step migrates the unversioned format to version 2."""
 VERSION: Final = len(STEPS) + 1
 

@@ -12,8 +12,8 @@ from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import Decision
-from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.leak import PodMemory
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.settings import Settings

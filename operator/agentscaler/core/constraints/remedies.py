@@ -34,7 +34,6 @@ REMEDIES: Mapping[Cause, str] = {
     ),
     Cause.UNMEASURED: _STATE_CAPACITY,
     Cause.SMALL_STEPS: _STATE_CAPACITY,
-    Cause.UNDONE_STEP: _STATE_CAPACITY,
     Cause.SCRAPE_TIMEOUTS: f"{_WAIT_FOR_TEST} If the pods are not overloaded, check that Prometheus can reach them.",
     Cause.PENDING_PODS: "If a burst should get those pods, add nodes to the cluster.",
     Cause.FAILING_PROVIDER: "Check the model provider. Scaling resumes when it recovers.",

@@ -8,7 +8,8 @@ the operator carries from one decision to the next. `core.learn` updates them at
 - `concurrency`: How many runs can one pod serve at full speed?
 - `own_metrics`: How many runs may a pod get, if it has no gate to measure that?
 - `memory`: How many runs fit into a pod's memory?
-- `slo`: Which objectives does the service miss, and do more pods help?
+- `slo`: Which objectives does the service miss?
+- `search`: How much load can a pod serve within them, and do more pods help?
 - `removal`: Which runs would the removal of a pod interrupt?
 - `provider`: Does the model provider have an outage? `provider_signs` reads the metrics for it.
 - `scrapes`: Do slow scrapes reveal an overload that the agent's own metrics hide?

@@ -15,10 +15,10 @@ Terms:
 - A *step* is one addition of pods during an episode.
 - The *metrics window* is the time that latency and error metrics cover, 2 minutes by default.
 
-Invariant: scrapes that time out add at most two steps of pods, unless more runs complete or readiness probes fail too.
+Invariant: scrapes that time out add only a bounded number of pods, unless more runs complete or probes fail too.
 
-For example, the scrapes of 4 pods time out for 30 s, so the service gets 6. If a NetworkPolicy blocks Prometheus, the
-new pods never answer, and the service stays at 6. If they answer at first and then time out too, it gets 12.
+For example, the scrapes of 4 pods time out for 30 s, so the service gets 6. While they keep timing out, it gets 12, and
+then 16. If a NetworkPolicy blocks Prometheus, the service stays there. Spare pods are a smaller harm than an outage.
 """
 
 from __future__ import annotations
@@ -54,10 +54,13 @@ TIMEOUT_WINDOWS = 0.25
 """How long scrapes have to time out before each step, in metrics windows. By default, that takes three scrapes."""
 
 CAUTIOUS_STEP_FACTOR = 1.5
-"""The factor by which the pods grow while the cause of the timeouts is unknown, and the pods may be wasted."""
+"""The factor by which the first step adds pods if the cause of the timeouts is unknown. They may soon end anyway."""
+
+MAX_UNEXPLAINED_PODS = 12
+"""The most pods that an episode adds while the cause is unknown, unless its first step adds more."""
 
 OVERLOAD_STEP_FACTOR = 2.0
-"""The factor by which the pods grow once an overload is known to cause the timeouts.
+"""The factor by which every other step adds pods.
 
 Without metrics, the size of the overload is unknown, so the pods double.
 """
@@ -142,8 +145,8 @@ def trial_replicas(ctx: DecisionContext) -> int:
 def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
     """Begin, continue or end an episode of timeouts, and add a step of pods when one is due.
 
-    If the timeouts stop briefly, the episode continues with `since` set to None. It remembers its steps, because the
-    first step needs no evidence. Otherwise timeouts that come and go would add that step again and again.
+    If the timeouts stop briefly, the episode continues with `since` set to None. It remembers the pods that it began
+    with. Otherwise timeouts that come and go would add pods again and again.
 
     For example, the scrapes of 4 pods time out from 12:00:00. At 12:00:30, the first step asks for 6 pods. No further
     step is taken while those start. If all pods answer from 12:02, the episode ends at 12:04, after a whole metrics
@@ -194,43 +197,38 @@ def _suggests_hidden_overload(ctx: DecisionContext) -> bool:
 
 
 def _note_answers(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
-    """If any pod has answered its scrape, record that, and the rate of completed runs that such pods show."""
+    """If any pod has answered its scrape, record the rate of completed runs that such pods show."""
     if ctx.amount(SignalName.TARGETS_UP) > 0:
         rate = ctx.observation.at_least(SignalName.REQUEST_RATE_120) or 0.0
-        return replace(episode, answered_at=ctx.now, highest_rate=max(episode.highest_rate, rate))
+        return replace(episode, highest_rate=max(episode.highest_rate, rate))
     return episode
 
 
 def _add_step_if_justified(ctx: DecisionContext, episode: ScrapeTimeouts) -> ScrapeTimeouts:
-    """Return the episode with more pods. The first step needs no evidence that the load is the cause. Later ones do."""
-    is_overload = _have_new_pods_filled_up(ctx, episode) or _has_other_sign_of_overload(ctx, episode)
-    is_first_step = not episode.steps
+    """Return the episode with more pods, unless it has already added the most that an unknown cause justifies."""
+    current = ctx.target.replicas
+    replicas_before = episode.replicas_before or current
+    if _has_other_sign_of_overload(ctx, episode):
+        replicas = _grown(current, OVERLOAD_STEP_FACTOR)
+    elif not episode.steps:
+        replicas = _grown(current, CAUTIOUS_STEP_FACTOR)
+    else:
+        replicas = min(_grown(current, OVERLOAD_STEP_FACTOR), replicas_before + MAX_UNEXPLAINED_PODS)
     # The operator never scales in pods that keep state in memory, so pods added on a guess would stay forever.
-    can_be_undone = not ctx.policy.state_in_memory
-    if not (is_first_step or is_overload) or not can_be_undone:
+    if replicas <= current or ctx.policy.state_in_memory:
         return episode
-    factor = OVERLOAD_STEP_FACTOR if is_overload else CAUTIOUS_STEP_FACTOR
-    replicas = ctx.target.replicas
     return ScrapeTimeouts(
         since=ctx.now,
         rate_before=episode.highest_rate,
         highest_rate=episode.highest_rate,
         steps=episode.steps + 1,
-        replicas=max(ceil(factor * replicas), replicas + MIN_ADDED_PODS),
+        replicas=replicas,
+        replicas_before=replicas_before,
     )
 
 
-def _have_new_pods_filled_up(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:
-    """Return whether a pod answered after the first step, and then all scrapes timed out again.
-
-    That sequence shows an overload: a new pod answers while it is empty, and stops when it has filled up. Behind a
-    blocked network, no new pod would answer at all.
-
-    A metrics page that is merely slow can produce the same sequence by luck. The sign therefore justifies only the
-    second step, and no later one.
-    """
-    last_answer_at = episode.answered_at  # None if no pod has answered since the last step
-    return episode.steps == 1 and last_answer_at is not None and _has_lasted(ctx, last_answer_at)
+def _grown(replicas: int, factor: float) -> int:
+    return max(ceil(factor * replicas), replicas + MIN_ADDED_PODS)
 
 
 def _has_other_sign_of_overload(ctx: DecisionContext, episode: ScrapeTimeouts) -> bool:

@@ -2,7 +2,7 @@
 
 - The inputs are `policy` (what the user wants), `target` (what Kubernetes reports) and `observation` (the metrics).
 - `state` is what the operator has learned in earlier decisions. Its larger parts have their own modules, such as
-  `load`, `capacity`, `memory` and `experiment`.
+  `load`, `capacity`, `memory` and `search`.
 - `context` bundles these four for the rules.
 - The output is `decision`, which contains the new `settings` and the next state.
 

@@ -45,10 +45,10 @@ class Rule(Enum):
     )
     """Make room for runs that continue after their response."""
     OBJECTIVE = (
-        (Reason.LATENCY_OBJECTIVE, Reason.ERROR_OBJECTIVE),
-        "To run fewer pods, relax the objective in spec.objectives.",
+        (Reason.LATENCY_OBJECTIVE, Reason.ERROR_OBJECTIVE, Reason.CAPACITY_TRIAL),
+        "To run fewer pods, let a pod serve more runs, or relax spec.objectives. The operator retests the limit.",
     )
-    """Test whether more pods meet a missed latency or error objective, and keep them if they do."""
+    """Keep the load per pod below one at which runs have failed or become slow, if more pods have helped."""
     MEMORY_OF_RUNS = (
         (Reason.MEMORY_LIMITED,),
         "Raise the container's memory limit, or add spec.gate, which limits the runs in a pod.",

@@ -12,8 +12,8 @@ from agentscaler.api.objectives import Objectives
 from agentscaler.controller.report.problems import OOM_KILL_SECONDS, problems_of
 from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.estimators.slo import definitions
-from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.memory import PodLimit
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.read.live_state_parser import pod_facts

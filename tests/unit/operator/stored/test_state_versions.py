@@ -14,6 +14,7 @@ from agentscaler.core.decide import decide
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.run_counts import Lateness
 from agentscaler.core.model.sample import Sample
+from agentscaler.core.model.search import Outcome, Pause, Search, Sign
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.state import Change, ControllerState, LatencyLimit
 from agentscaler.stored import settings_file, state_versions, stored_state
@@ -44,7 +45,7 @@ def test_state_of_the_first_version_is_read_completely() -> None:
 def test_state_of_version_0_3_0_is_read_completely() -> None:
     """That release wrote the file, with a value other than the default in every field."""
     released = json.loads((STORED / "memory-0.3.0.json").read_text())
-    assert stored_state.encode(stored_state.decode(released)) == released
+    assert stored_state.encode(stored_state.decode(released)) == released | {"version": state_versions.VERSION}
 
 
 def test_learned_values_of_a_running_service_are_migrated() -> None:
@@ -64,6 +65,29 @@ def test_results_of_capacity_trials_are_migrated() -> None:
     state = stored_state.decode({"version": 4, "capacity": results | bookkeeping})
     assert (state.capacity, state.latency_limit) == (Capacity(**results), LatencyLimit(2.5))
     assert stored_state.encode(state)["capacity"] == results, "an older operator reads these after a rollback"
+
+
+def test_the_experiment_and_the_served_load_become_the_search():
+    experiment = {"pods_per_rate": 4.0, "objective": "errorRate", "subject": "agent:1 0.01 30", "futile": 0.0}
+    served = {"runs_per_pod": 2.0, "run_seconds": 10.0, "version": "agent:1", "may_step": True}
+    state = stored_state.decode({"version": 5, "decided_at": START, "experiment": experiment, "served": served})
+    assert state.search == Search(
+        good=0.2,
+        limit=0.25,
+        sign=Sign.ERRORS,
+        pause=Pause(START, 3600.0),
+        usual=Outcome(load=0.2, run_seconds=10.0),
+        version="agent:1",
+        targets="0.01 30",
+    )
+    kept_for_rollback = stored_state.encode(state)["experiment"]
+    assert kept_for_rollback == {"pods_per_rate": 4.0, "objective": "errorRate"}
+
+
+def test_an_undone_step_becomes_a_limit_with_its_pause():
+    served = {"runs_per_pod": 2.0, "run_seconds": 10.0, "pause": {"at": START, "seconds": 10_800.0}}
+    search = stored_state.decode({"version": 5, "served": served}).search
+    assert (search.limit, search.pause) == (0.2, Pause(START, 10_800.0))
 
 
 def test_worker_caps_are_migrated() -> None:

@@ -9,7 +9,6 @@ from pydantic import TypeAdapter
 
 from agentscaler.core.decide import decide
 from agentscaler.core.model.capacity import Capacity
-from agentscaler.core.model.experiment import Attempt, Experiment, Pause
 from agentscaler.core.model.load import Work
 from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.sample import Sample
@@ -23,13 +22,6 @@ from tests.support.core.worlds import POLICY, START, TARGET, observe
 STATE = ControllerState(
     pod_limit=PodLimit(max_workers=1.0, kill_budget_runs=2.0),
     capacity=Capacity(has_cohort_counters=True),
-    experiment=Experiment(
-        attempt=Attempt(at=3.0, adds=True, previous_pods_per_rate=4.0, before=()),
-        futile_pods_per_rate=5.0,
-        pods_per_rate_before_futile_step=6.0,
-        pause_before_more=Pause(at=7.0),
-        pause_before_fewer=Pause(at=8.0),
-    ),
     cut_budget_runs=9.0,
     manual_takes_precedence=True,
     pending_replica_request=10,
@@ -38,13 +30,6 @@ STATUS = {
     "version": state_versions.VERSION,
     "pod_limit": {"most_workers": 1.0, "may_lose": 2.0},
     "capacity": {"counted": True},
-    "experiment": {
-        "attempt": {"at": 3.0, "adds": True, "previous": 4.0, "before": []},
-        "futile": 5.0,
-        "began_with": 6.0,
-        "more": {"at": 7.0},
-        "fewer": {"at": 8.0},
-    },
     "cut_tokens": 9.0,
     "manual_is_law": True,
     "open_order": 10,
@@ -85,7 +70,10 @@ def test_a_record_is_written_and_read_with_the_released_keys():
 
 
 def test_no_stored_type_loses_a_key():
-    """If this fails after a field was renamed, add its key to `RELEASED_KEYS`. Add new keys to `keys.json`."""
+    """If this fails after a field was renamed, add its key to `RELEASED_KEYS`. Add new keys to `keys.json`.
+
+    Remove a key from that file only together with a step in `state_versions` that migrates it.
+    """
     pinned = json.loads((DATA / "stored" / "keys.json").read_text())
     schema = TypeAdapter(DecisionRecord).json_schema()
     types = {"DecisionRecord": schema, **schema["$defs"]}

@@ -15,6 +15,7 @@ def test_state_round_trips_without_transient_fields() -> None:
     loop = Loop(now=START - 5)
     loop.tick()
     memory = replace(loop.state, changes=(Change(START, 3),), cut_budget_runs=7.0)
+    memory = replace(memory, search=replace(memory.search, settled_at=START))  # times are rounded when stored
     back = stored_state.decode(json.loads(json.dumps(stored_state.encode(memory))))
     assert memory.work
     assert memory.slot_history

@@ -27,8 +27,8 @@ from agentscaler.core.estimators.memory.leak import NEAR_CEILING_SHARE
 from agentscaler.core.estimators.memory.leak_evidence import MIN_WINDOWS, RISE_SHARE, is_next_step_overdue
 from agentscaler.core.estimators.slo.misses import missed
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.experiment import Objective
 from agentscaler.core.model.leak import Floor, Leak
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.values import replace
 
 BROKEN_SHARE = 0.5

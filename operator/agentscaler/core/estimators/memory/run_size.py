@@ -31,7 +31,7 @@ from agentscaler.core.estimators.memory.footprint import (
 from agentscaler.core.estimators.memory.response import UNRESPONSIVE_SHARE, moved_bytes_per_run
 from agentscaler.core.estimators.slo import crashes, misses
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS, SignalName
 
 CONFIRMING_SIGMAS = 3.0

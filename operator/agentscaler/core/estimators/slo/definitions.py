@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.experiment import Objective
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import QuantileObjective
 

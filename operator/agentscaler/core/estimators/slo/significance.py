@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from math import asin, inf, log, sqrt
 
-from agentscaler.core.model.experiment import Measurement, Objective
+from agentscaler.core.model.misses import Measurement, Objective
 from agentscaler.core.model.observation import NOISE_SIGMAS
 from agentscaler.core.model.values import replace
 

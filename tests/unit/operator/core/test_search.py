@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from math import inf
+from statistics import fmean
 
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Diagnosis
+from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.core.model.policy import QuantileObjective
+from agentscaler.core.model.search import Sign
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.stored import stored_state
 from tests.support.core.closed_loop import Agent, Service
+from tests.support.core.threads import Threaded
 from tests.support.core.ungated import Ungated
+from tests.support.effort import SEED, costly_cases
 
 pytestmark = pytest.mark.slow
 with_and_without_gauge = pytest.mark.parametrize("gauge", [True, False], ids=["gauge", "histogram only"])
@@ -103,9 +109,9 @@ def test_an_outage_in_which_runs_fail_at_once_keeps_the_pods_for_the_recovery():
 
 def test_a_failed_error_query_takes_no_step_back():
     service = timing_out().run(600)
-    before = service.state.experiment.pods_per_rate
+    before = service.state.search.limit
     lose(service, SignalName.ERROR_RATIO, Health.ERROR).run(1200)
-    assert service.state.experiment.pods_per_rate == before > 0
+    assert service.state.search.limit == before > 0
     assert objectives(service.last).reason is Reason.NO_DATA
 
 
@@ -164,11 +170,12 @@ def test_a_memory_target_far_below_the_limit_adds_pods():
     assert service.run(1200).last.settings.replicas >= 10
 
 
-def test_an_incident_on_top_of_usual_errors_costs_one_step():
+def test_an_incident_on_top_of_usual_errors_about_doubles_the_pods_for_a_while():
     service = Ungated(Agent(seconds=10, error_ratio=0.06), 3, gauge=False, pods=6).run(1200)
     before, service.agent.error_ratio = service.last.settings.replicas, 0.4
     service.run(360).agent.error_ratio = 0.06
-    assert before < service.run(900).figures(1200).max_pods < 2 * before
+    assert before < service.run(900).figures(1200).max_pods <= 2 * before
+    assert service.run(600).last.settings.replicas <= before + 1
 
 
 def test_one_lucky_window_does_not_end_a_miss():
@@ -189,3 +196,99 @@ def test_a_service_whose_agent_crashes_is_not_steady_between_the_crashes():
     assert objectives(service.last).status is None
     assert "kubectl logs --previous" in objectives(service.last).message
     assert objectives(service.run(180).last).status is True
+
+
+def test_the_pods_of_the_last_release_stay_after_an_upgrade():
+    service = Ungated(Agent(seconds=10), 3, latency=60, pods=15).run(100)
+    experiment = {"pods_per_rate": 5.0, "subject": f"{service.state.search.version} 0.01 60"}
+    service.state = stored_state.decode(
+        {"version": 5, "decided_at": service.state.decided_at, "experiment": experiment}
+    )
+    assert service.run(1500).figures(100).min_pods >= 14
+
+
+@pytest.mark.parametrize("seed", costly_cases(range(4)))
+def test_a_few_percent_of_errors_at_any_load_keep_no_pods(seed):
+    service = Threaded(2.5, threads=inf, pods=5, error_ratio=0.03, seed=SEED + seed).run(3300)
+    assert max(service.replicas()) > 5
+    assert fmean(service.replicas(since=2400)) < 10
+
+
+def test_errors_within_the_objective_get_no_test():
+    service = Threaded(20.0, threads=inf, pods=30, seconds=5.0, error_ratio=0.005, workers={"initial": 8}).run(1200)
+    assert Reason.ERROR_OBJECTIVE not in reasons(service)
+
+
+class FirstToken(Threaded):
+    """The latency is the time to the first token: the wait for a slot, and half a second."""
+
+    def _exported(self, answering):
+        runs = [run for pod in self._pods for run in pod.ended_after(self.now - 120)]
+        waits = sorted(run.started - run.arrived for run in runs)
+        latency = 0.5 + waits[int(0.95 * len(waits))] if waits else None
+        return super()._exported(answering) | {SignalName.LATENCY: latency}
+
+
+def test_a_first_token_objective_gets_pods_within_minutes_at_a_low_rate():
+    service = FirstToken(0.4, threads=4, pods=2, seconds=20.0, latency_target=2.0, has_gauge=False).run(1800)
+    assert Reason.LATENCY_OBJECTIVE in reasons(service)
+    assert service.replicas(since=900)[0] >= 5
+
+
+def test_a_limit_ends_with_its_objective():
+    service = Ungated(Agent(seconds=5, sigma=0.2, pool=2), 3, latency=12, pods=9).run(900)
+    assert (service.state.search.limit > 0, service.state.search.sign) == (True, Sign.LATENCY)
+    service.policy = replace(service.policy, objectives=replace(service.policy.objectives, latency=None))
+    assert service.run(15).state.search.limit == 0
+
+
+def test_a_clock_that_moves_back_ends_the_pauses_and_keeps_the_limit():
+    service = timing_out().run(900)
+    before = service.state.search
+    earlier = service.state.decided_at - 86_400
+    after = decide(service.policy, Target(8, 8), service._observe(), service.state, earlier).state.search
+    assert before.pause.seconds > 0 == after.pause.seconds
+    assert after.limit == before.limit > 0
+
+
+def test_a_miss_at_the_maximum_is_not_called_futile_and_a_higher_maximum_gets_pods():
+    service = timing_out()
+    service.policy = replace(service.policy, replicas=replace(service.policy.replicas, min=4, max=4))
+    assert "Raise spec.tuning.replicas.max" in objectives(service.run(900).last).message
+    service.policy = replace(service.policy, replicas=replace(service.policy.replicas, max=40))
+    assert service.run(1200).figures(1800).failed_percent < 2.5
+
+
+def test_idle_pods_are_not_said_to_have_been_tested():
+    service = Threaded(0.1, threads=inf, pods=1, seconds=1.0, error_ratio=0.3).run(1800)
+    assert max(service.replicas()) <= 2
+    assert "The pods are mostly idle" in objectives(service.decisions[-1][1]).message
+
+
+def test_pods_that_never_start_are_not_said_to_have_been_tested():
+    class Unschedulable(Threaded):
+        def _ready(self):
+            return [pod for pod in super()._ready() if pod.created < 0]
+
+    service = Unschedulable(2.0, threads=inf, pods=4, error_ratio=0.2).run(1800)
+    assert objectives(service.decisions[-1][1]).message.startswith("errorRate is missed. The operator is testing")
+    assert max(service.replicas()) <= 8
+
+
+def test_an_outage_that_was_tolerated_does_not_excuse_the_timeouts_of_a_pool():
+    service = timing_out(gauge=False).run(1500)
+    service.agent.error_ratio = 0.15
+    service.run(1200).agent.error_ratio = 0.0
+    assert service.state.search.tolerated is not None
+    assert service.run(1800).figures(3300).failed_percent < 2.5
+
+
+def test_the_kills_of_a_leak_are_no_harm():
+    service = Ungated(Agent(seconds=10), 2, pods=4).run(600)
+    now = service.state.decided_at + 15
+    target = Target(4, 4, pods=(Pod("pod-1", 0.0, 30.0, restarted=True, killed_at=now - 5),), memory_limit_bytes=2**30)
+    limits = [
+        decide(service.policy, target, service._observe(), replace(service.state, leak=leak), now).state.search.limit
+        for leak in (None, Leak(bytes_per_second=1e5, seconds=1200, seen_at=now))
+    ]
+    assert limits[0] > 0 == limits[1]

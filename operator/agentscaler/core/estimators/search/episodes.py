@@ -1,0 +1,213 @@
+"""How far does a harm lower the limit, and do the added pods help?
+
+The first harm of an episode is its *reference*. Each harm lowers the limit, which adds pods. Once the load has about
+halved, the latest harm is compared with the reference:
+
+    it has shrunk      ->  pods help. It becomes the new reference, and the episode goes on.
+    it has not shrunk  ->  the pods leave again, and the harm is tolerated for one to six hours.
+
+Smaller changes of the load are not judged, because their effect is too hard to tell from noise.
+
+Invariant: unless a harm shrinks, the pods about double, or triple if the service has few runs.
+
+For example, 4 pods fail 10 % of their runs, and two harms raise them to 6 and 9. If 10 % still fail, the service
+returns to 4 pods. If 3 % fail, it goes on to 14.
+"""
+
+from __future__ import annotations
+
+from math import inf
+
+from agentscaler.core.estimators import scrapes
+from agentscaler.core.estimators.search import pauses
+from agentscaler.core.estimators.search.evidence import ERROR_EFFECT_FACTOR, ERROR_SHARE, mean_of, target
+from agentscaler.core.estimators.search.harm import is_on_trial
+from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, most_useful_replicas, steady_rate
+from agentscaler.core.estimators.slo.significance import exceeds
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.misses import Measurement, Objective
+from agentscaler.core.model.search import Episode, Outcome, Search, Sign, Tolerated, Verdict
+from agentscaler.core.model.values import replace
+
+MARGIN = 1.15
+"""The factor by which the limit is below a load that has done harm."""
+
+GROSS_MARGIN = 1.5
+"""The same for a *gross* harm, which is far above a target."""
+
+GROSS_ERROR_FACTOR = 3.0
+"""A harm is gross if the error ratio exceeds this multiple of its target by `GROSS_FAILURES` failed runs."""
+
+GROSS_FAILURES = 2.0
+"""With few runs, one or two failures exceed any ratio."""
+
+HALVED_FACTOR = 1.8
+"""The factor by which the load has to fall before the effect is judged. Two gross harms reach it."""
+
+FEW_RUNS = 100.0
+"""A reference with fewer runs is so noisy that only a larger effect shows."""
+
+FEW_RUNS_FACTOR = 2.8
+"""`HALVED_FACTOR` for such a reference."""
+
+TIME_EFFECT_FACTOR = 1.2
+"""The smallest factor between two run times or latencies that counts as a change. A smaller one may be drift."""
+
+OWN_HISTOGRAM_EFFECT_FACTOR = 2.0
+"""The same for the latency from an agent's own histogram. In a wide bucket, a quantile jumps by chance."""
+
+MAX_FALL_FACTOR = 2.0
+"""One harm of an episode lowers the limit by at most this factor.
+
+A backlog outlasts its cause, so other rules may have added far more pods than were missing.
+"""
+
+
+def after_harm(ctx: DecisionContext, search: Search, window: Outcome, sign: Sign) -> Search:
+    """Lower the limit, or tolerate the harm if that has not helped or cannot add pods."""
+    episode = search.episode
+    if episode is None:
+        return _begin(ctx, search, window, sign)
+
+    harm = _with_mean_errors(episode, window)
+    has_shrunk = is_worse(ctx, episode.reference, harm) or scrapes.is_wait_noticeable(ctx)
+    load_for_verdict = _load_for_verdict(episode.reference)
+    is_verdict_due = harm.load <= load_for_verdict
+    if is_verdict_due and not has_shrunk:
+        return _give_up(ctx, search, episode, harm, Verdict.NO_EFFECT)
+    if ctx.target.replicas >= most_useful_replicas(ctx):
+        return _stop_at_idle_pods(ctx, search, episode, harm, has_shrunk=has_shrunk)
+    if ctx.target.replicas >= ctx.policy.replicas.max:  # These pods cannot be judged, and may be needed.
+        return _tolerate(ctx, search, window, Verdict.MAXIMUM)
+
+    # The mean errors lag behind a harm that shrinks, and those of one window exaggerate a small one.
+    milder = min(harm, window, key=lambda outcome: outcome.error_ratio)
+    limit = max(harm.load / _margin(ctx, milder), search.limit / MAX_FALL_FACTOR)
+    if not has_shrunk:  # These pods may be wasted, so add only as many as the verdict needs.
+        limit = max(limit, min(load_for_verdict / SAME_LOAD_FACTOR, harm.load / MARGIN))
+
+    if is_verdict_due:
+        episode = Episode(_as_reference(ctx, milder), episode.replicas_before, search.limit)
+    else:
+        episode = _with_current_reference(ctx, search, episode, window)
+    return _lower_limit(replace(search, episode=episode), harm, limit, sign)
+
+
+def is_worse(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
+    """Return whether one harm is larger than another. Errors come first, because runs that fail are often quick."""
+    if more_runs_fail(ctx, outcome, other):
+        return True
+    latency_factor = OWN_HISTOGRAM_EFFECT_FACTOR if ctx.has_unknown_capacity else TIME_EFFECT_FACTOR
+    has_higher_latency = outcome.latency_seconds > latency_factor * other.latency_seconds
+    are_runs_slower = outcome.run_seconds > TIME_EFFECT_FACTOR * other.run_seconds
+    return (has_higher_latency or are_runs_slower) and not more_runs_fail(ctx, other, outcome)
+
+
+def more_runs_fail(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
+    """Return whether one error ratio is above another by more than both drift and chance explain.
+
+    The ratios are compared by their odds, p / (1 - p). If pods lower the ratio from 90 % to 70 %, three times as many
+    runs succeed. The ratios differ by a factor of only 1.3, but the odds are 9 and 2.3.
+    """
+    high = outcome.error_ratio
+    low = min(max(other.error_ratio, ERROR_SHARE * target(ctx, Objective.ERROR_RATE)), 1.0)
+    # Both odds are multiplied by both denominators. That avoids a division by zero if all runs fail.
+    is_large_difference = high * (1 - low) > ERROR_EFFECT_FACTOR * low * (1 - high)
+    return is_large_difference and exceeds(_errors_of(outcome), _errors_of(other))
+
+
+def _begin(ctx: DecisionContext, search: Search, harm: Outcome, sign: Sign) -> Search:
+    """Begin an episode. After a failed trial, the harmless load is near, so a small margin and a long pause follow."""
+    was_on_trial = is_on_trial(search, harm)
+    margin = MARGIN if was_on_trial else _margin(ctx, harm)
+    pause = search.pause
+    if pauses.is_over(ctx, pause):
+        pause = pauses.next_pause(ctx, pause, pauses.LONG_WINDOWS if was_on_trial else pauses.SHORT_WINDOWS)
+    episode = Episode(_as_reference(ctx, harm), ctx.target.replicas, search.limit)
+    return _lower_limit(replace(search, episode=episode, pause=pause), harm, harm.load / margin, sign)
+
+
+def _lower_limit(search: Search, harm: Outcome, limit: float, sign: Sign) -> Search:
+    """Lower the limit. A harm at a load that was calm just before may be an incident, so the good load then stays."""
+    is_load_to_blame = harm.load > MARGIN * search.usual.load
+    good = min(search.good, limit) if is_load_to_blame else search.good
+    return replace(search, good=good, limit=min(limit, search.limit or inf), sign=sign)
+
+
+def _margin(ctx: DecisionContext, harm: Outcome) -> float:
+    """Return the factor by which a harm puts the limit below its load."""
+    gross_failures = (harm.error_ratio - GROSS_ERROR_FACTOR * target(ctx, Objective.ERROR_RATE)) * harm.runs
+    is_far_too_slow = harm.latency_seconds > TIME_EFFECT_FACTOR * target(ctx, Objective.LATENCY)
+    return GROSS_MARGIN if gross_failures > GROSS_FAILURES or is_far_too_slow else MARGIN
+
+
+def _with_mean_errors(episode: Episode, window: Outcome) -> Outcome:
+    """Return the window with the mean error ratio since the reference.
+
+    Failures come in clusters, and a harm is found at one. Its window alone would hide that the pods have helped.
+    """
+    mean = mean_of(episode.since_reference)
+    return replace(window, error_ratio=mean.error_ratio, runs=max(mean.runs, window.runs))
+
+
+def _with_current_reference(ctx: DecisionContext, search: Search, episode: Episode, window: Outcome) -> Episode:
+    """Replace a reference that no longer describes the harm against which the pods are tested."""
+    current = _as_reference(ctx, window)
+    has_load_outgrown_pods = current.load > episode.reference.load
+    if has_load_outgrown_pods:
+        return Episode(current, episode.replicas_before, episode.limit_before)
+    if not is_worse(ctx, window, episode.reference):
+        return episode
+    was_reference_the_onset = episode.since_reference.seconds < ctx.policy.window_seconds
+    if was_reference_the_onset:
+        return Episode(replace(window, load=episode.reference.load), episode.replicas_before, episode.limit_before)
+    # Another harm has begun. Its verdict must not remove the pods that were added for the first.
+    return Episode(current, ctx.target.replicas, search.limit)
+
+
+def _load_for_verdict(reference: Outcome) -> float:
+    """Return the load at which the effect of the added pods would be large enough to show."""
+    return reference.load / (FEW_RUNS_FACTOR if reference.runs < FEW_RUNS else HALVED_FACTOR)
+
+
+def _as_reference(ctx: DecisionContext, harm: Outcome) -> Outcome:
+    """Give a harm the load of all current pods. Later harms count the fewest, so a halving is never overstated."""
+    return replace(harm, load=steady_rate(ctx) / max(ctx.target.replicas, 1))
+
+
+def _stop_at_idle_pods(
+    ctx: DecisionContext, search: Search, episode: Episode, harm: Outcome, *, has_shrunk: bool
+) -> Search:
+    """End an episode that can add no useful pod. Its last pods leave unless they have helped."""
+    if has_shrunk:
+        return _tolerate(ctx, search, harm, Verdict.IDLE)
+    were_pods_added = ctx.target.replicas > episode.replicas_before
+    return _give_up(ctx, search, episode, harm, Verdict.NO_EFFECT if were_pods_added else Verdict.IDLE)
+
+
+def _give_up(ctx: DecisionContext, search: Search, episode: Episode, harm: Outcome, verdict: Verdict) -> Search:
+    """Tolerate a harm, and let the pods leave that were added since the reference."""
+    reference = episode.reference
+    # The load of the reference was no worse than the current one, so a scale-in may return to it at once.
+    search = replace(search, good=max(search.good, reference.load), limit=episode.limit_before)
+    # The times are those of single windows, so the higher ones leave room for their noise.
+    outcome = replace(
+        harm,
+        latency_seconds=max(reference.latency_seconds, harm.latency_seconds),
+        run_seconds=max(reference.run_seconds, harm.run_seconds),
+    )
+    return _tolerate(ctx, search, outcome, verdict)
+
+
+def _tolerate(ctx: DecisionContext, search: Search, harm: Outcome, verdict: Verdict) -> Search:
+    """End an episode whose harm remains."""
+    return replace(
+        search,
+        episode=None,
+        tolerated=Tolerated(harm, verdict, ctx.policy.replicas.max),
+        tolerance=pauses.next_pause(ctx, search.tolerance, pauses.LONG_WINDOWS),
+    )
+
+
+def _errors_of(outcome: Outcome) -> Measurement:
+    return Measurement(Objective.ERROR_RATE, outcome.error_ratio, outcome.runs)

@@ -1,0 +1,128 @@
+"""What have the clients seen since the last decision?
+
+One metrics window often has too few runs to show a small harm. The search therefore keeps two cumulative sums, one of
+the failed runs beyond the allowed ones, and one of the slow runs. Each is an *excess*. Good runs lower an excess, but
+not below 0. A gross harm thus shows within seconds, and a small one as soon as enough runs have ended.
+
+Invariant: a tolerated harm adds to no excess, unless it becomes clearly worse.
+
+For example, the objective allows 1 % of the runs to fail. If 2 % of 400 runs fail, those are 4 failures too many, and
+the excess reaches 1.
+"""
+
+from __future__ import annotations
+
+from math import inf, log
+
+from agentscaler.core.estimators.search.results import steady_rate
+from agentscaler.core.estimators.slo import latency
+from agentscaler.core.estimators.slo.hidden_wait import hidden_wait_seconds
+from agentscaler.core.estimators.slo.means import run_seconds
+from agentscaler.core.estimators.slo.measurement import measure_window, targets
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.misses import Objective
+from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.search import Outcome, Search, Tally
+from agentscaler.core.model.values import replace
+
+HARMFUL_FAILURES = 4.0
+"""The failed runs beyond the allowed ones that are a harm."""
+
+HARMFUL_SLOW_RUNS = 25.0
+"""The same for the latency. Each run counts with the logarithm of the latency over the allowed one."""
+
+ERROR_SHARE = 0.6
+"""Once pods are known to matter, failures count from this share of the objective, so the service settles below it."""
+
+ERROR_EFFECT_FACTOR = 1.6
+"""The smallest factor between two error ratios that counts as a change. A smaller one may be drift."""
+
+LATENCY_EFFECT_FACTOR = 1.5
+"""The same for a latency quantile, which can jump within a wide bucket of its histogram."""
+
+LATENCY_ALLOWANCE = 1.05
+"""Runs count as slow from this multiple of the target, because a quantile is only interpolated."""
+
+MIN_LATENCY_SHARE = 0.5
+"""A lower latency counts as this share of the allowed one, so that one quick window does not erase the excess."""
+
+
+def target(ctx: DecisionContext, objective: Objective) -> float:
+    """Return the target of an objective, or infinity if the user has set none."""
+    return targets(ctx).get(objective, inf)
+
+
+def last_window(ctx: DecisionContext) -> Outcome:
+    """Return what clients saw in the last metrics window, with the load of the fewest pods that it covers."""
+    window_seconds = ctx.policy.window_seconds
+    added_pods = sum(max(change.amount, 0) for change in ctx.state.changes if ctx.now - change.at < window_seconds)
+    errors = measure_window(ctx, Objective.ERROR_RATE)
+    # Pods cannot meet a latency that is out of reach, so it is no evidence against a load.
+    seconds = None if latency.is_out_of_reach(ctx) else measure_window(ctx, Objective.LATENCY)
+    return Outcome(
+        load=steady_rate(ctx) / max(ctx.target.replicas - added_pods, 1),
+        error_ratio=errors.value if errors else 0.0,
+        latency_seconds=seconds.value if seconds else 0.0,
+        run_seconds=(ctx.amount(SignalName.SERVICE_TIME_120) or run_seconds(ctx)) + hidden_wait_seconds(ctx),
+        runs=ctx.run_share * steady_rate(ctx) * window_seconds,
+    )
+
+
+def add_runs(ctx: DecisionContext, search: Search, window: Outcome) -> Search:
+    """Add the runs since the last decision to the tallies and to both excesses. They count with the window's values."""
+    runs = window.runs * ctx.elapsed / ctx.policy.window_seconds
+    extra_failures = runs * (window.error_ratio - _allowed_error_ratio(ctx, search))
+    latency_share = window.latency_seconds / _allowed_latency_seconds(ctx, search)
+    slow_runs = runs * log(max(latency_share, MIN_LATENCY_SHARE))
+    episode = search.episode
+    if episode is not None:
+        episode = replace(episode, since_reference=_tallied(ctx, episode.since_reference, runs, window))
+    return replace(
+        search,
+        period=_tallied(ctx, search.period or Tally(), runs, window),
+        episode=episode,
+        error_excess=max(search.error_excess + extra_failures / HARMFUL_FAILURES, 0.0),
+        latency_excess=max(search.latency_excess + slow_runs / HARMFUL_SLOW_RUNS, 0.0),
+    )
+
+
+def mean_of(tally: Tally) -> Outcome:
+    """Return the means of a tally, or zeros if it is empty. A tally has no latency, because quantiles do not add up."""
+    if min(tally.runs, tally.seconds) <= 0:
+        return Outcome()
+    return Outcome(
+        load=tally.summed_load / tally.seconds,
+        error_ratio=tally.failed_runs / tally.runs,
+        run_seconds=tally.run_seconds / tally.runs,
+        runs=tally.runs,
+    )
+
+
+def _tallied(ctx: DecisionContext, tally: Tally, runs: float, window: Outcome) -> Tally:
+    return Tally(
+        seconds=tally.seconds + ctx.elapsed,
+        summed_load=tally.summed_load + ctx.elapsed * steady_rate(ctx) / max(ctx.target.replicas, 1),
+        runs=tally.runs + runs,
+        failed_runs=tally.failed_runs + runs * window.error_ratio,
+        run_seconds=tally.run_seconds + runs * window.run_seconds,
+    )
+
+
+def _allowed_error_ratio(ctx: DecisionContext, search: Search) -> float:
+    """Return the share of failed runs that adds nothing to the excess.
+
+    A service that meets its objective without a limit gets no test, however close it is to the target.
+    """
+    share = ERROR_SHARE if search.limit else 1.0
+    allowed = min(share * target(ctx, Objective.ERROR_RATE), 1.0)
+    if search.tolerated:
+        return max(allowed, ERROR_EFFECT_FACTOR * search.tolerated.outcome.error_ratio)
+    return allowed
+
+
+def _allowed_latency_seconds(ctx: DecisionContext, search: Search) -> float:
+    """Return the latency that adds nothing to the excess."""
+    allowed = LATENCY_ALLOWANCE * target(ctx, Objective.LATENCY)
+    if search.tolerated:
+        return max(allowed, LATENCY_EFFECT_FACTOR * search.tolerated.outcome.latency_seconds)
+    return allowed

@@ -1,0 +1,165 @@
+"""What follows from a period without harm?
+
+A calm period raises the good load, and allows one step. After a pause, it also raises a limit that keeps pods, so that
+pods which are no longer needed leave again. A period with a warning allows no step for half an hour.
+
+A harm at a load that was calm just before may have been an *incident*, such as a slow provider. If the limit has fallen
+far below the good load, it returns there as soon as runs are as fast as usual.
+
+Invariant: the good load rises only to a load that was calm for a whole period.
+
+For example, 4 pods are good for 2 runs per second when a provider slows down, and three harms raise them to 14. When a
+period is calm and runs are as fast as usual, the service returns to 4 pods.
+"""
+
+from __future__ import annotations
+
+from math import inf
+
+from agentscaler.core.estimators import scrapes
+from agentscaler.core.estimators.search import pauses
+from agentscaler.core.estimators.search.episodes import GROSS_MARGIN, more_runs_fail
+from agentscaler.core.estimators.search.evidence import mean_of, target
+from agentscaler.core.estimators.search.harm import unusual_failures
+from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, STEP_FACTOR, after_step, replicas
+from agentscaler.core.estimators.slo.means import is_slower_than, run_seconds
+from agentscaler.core.estimators.slo.measurement import SUSTAINED_WINDOWS
+from agentscaler.core.model.context import DecisionContext
+from agentscaler.core.model.misses import Objective
+from agentscaler.core.model.search import Outcome, Search, Sign, Tally, Verdict
+from agentscaler.core.model.state import RECENT_SECONDS
+from agentscaler.core.model.values import replace
+
+PERIOD_RUNS = 150.0
+"""The runs that a period needs. A service with few runs completes its period after 15 minutes instead."""
+
+WARNING_EXCESS = 0.25
+"""The share of a harm from which a period is not calm."""
+
+WARNING_SECONDS = 2 * RECENT_SECONDS
+"""The time after a warning in which no step is taken."""
+
+USUAL_WEIGHT = 0.15
+"""The weight of one period in the usual error ratio and run time."""
+
+DRIFT_FACTOR = 1.04
+"""The factor by which the run times of two periods differ by chance."""
+
+FULL_SLOWDOWN_FACTOR = 1.07
+"""No step is taken if runs are slower than usual by this factor. Runs wait for a pool well before they time out."""
+
+
+def is_complete(ctx: DecisionContext, period: Tally) -> bool:
+    """Return whether a period has had enough runs, and the signals cover only runs that started within it."""
+    has_enough_runs = period.runs >= PERIOD_RUNS or period.seconds >= RECENT_SECONDS
+    return has_enough_runs and period.seconds >= SUSTAINED_WINDOWS * ctx.policy.window_seconds + run_seconds(ctx)
+
+
+def after_period(ctx: DecisionContext, search: Search, period: Tally, window: Outcome) -> Search:
+    """End a complete period as calm, or with a warning."""
+    mean = mean_of(period)
+    at_worst = replace(mean, error_ratio=max(mean.error_ratio, window.error_ratio))
+    is_calm = search.excess < WARNING_EXCESS and unusual_failures(ctx, search, at_worst) <= 0
+
+    # A miss must not become usual.
+    error_ratio = min(mean.error_ratio, target(ctx, Objective.ERROR_RATE))
+    usual = replace(search.usual, error_ratio=_averaged(search.usual.error_ratio, error_ratio))
+    search = replace(search, period=Tally(), may_step=False, usual=usual)
+    if is_calm:
+        return _after_calm(ctx, search, mean)
+    # The first period of a service, and that after a harm, may still see the last runs of an overload.
+    is_aftermath = search.episode is not None or not search.good
+    return search if is_aftermath else replace(search, warned_at=ctx.now)
+
+
+def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
+    """Raise the good load and perhaps the limit, and allow the next step unless the pods are nearly full."""
+    has_tolerated_harm_ended = search.tolerated is not None and not ctx.state.misses
+    if has_tolerated_harm_ended or _is_tolerance_outdated(ctx, search, mean):
+        search = replace(search, tolerated=None)
+    if search.tolerated is None:
+        search = replace(search, usual=replace(search.usual, run_seconds=_usual_run_seconds(ctx, search, mean)))
+    search = replace(search, usual=replace(search.usual, load=mean.load))
+    if _has_episode_ended(ctx, search):
+        search = replace(search, episode=None)
+
+    limit_before = search.limit
+    if not is_slower_than(ctx, search.expected.run_seconds):
+        search = _return_after_incident(search, has_tolerated_harm_ended=has_tolerated_harm_ended)
+        search = replace(search, good=min(max(search.good, mean.load), _highest_good_load(search)))
+
+    if 0 <= ctx.now - search.warned_at < WARNING_SECONDS:
+        return search
+    if search.limit == limit_before and _is_retest_due(ctx, search):
+        search = replace(search, limit=STEP_FACTOR * search.limit)
+    return replace(search, may_step=ctx.has_unknown_capacity and not _are_pods_nearly_full(ctx, search, mean))
+
+
+def _is_tolerance_outdated(ctx: DecisionContext, search: Search, mean: Outcome) -> bool:
+    """Return whether pods have to be tried again against what remains of a tolerated harm.
+
+    A harm that has clearly shrunk was an incident on top of another harm. If it stayed tolerated, steps could remove
+    pods until as many runs fail again.
+    """
+    tolerated = search.tolerated
+    return tolerated is not None and (
+        pauses.is_over(ctx, search.tolerance) or more_runs_fail(ctx, tolerated.outcome, mean)
+    )
+
+
+def _has_episode_ended(ctx: DecisionContext, search: Search) -> bool:
+    """Return whether a calm period shows that the added pods have cured the harm.
+
+    A few percent of failures spare a period now and then. If that ended the episode, its pods would stay, and each
+    later episode would add to them.
+    """
+    episode = search.episode
+    if episode is None or search.sign is not Sign.ERRORS or pauses.is_over(ctx, search.pause):
+        return True
+    return more_runs_fail(ctx, episode.reference, mean_of(episode.since_reference))
+
+
+def _return_after_incident(search: Search, *, has_tolerated_harm_ended: bool) -> Search:
+    """Raise the limit to the good load if an incident has lowered it.
+
+    That happens at most once, because a harm after the return lowers the good load too.
+    """
+    is_far_below_good = SAME_LOAD_FACTOR * GROSS_MARGIN * search.limit < search.good
+    if search.limit and (has_tolerated_harm_ended or is_far_below_good):
+        return replace(search, limit=max(search.limit, search.good), episode=None)
+    return search
+
+
+def _highest_good_load(search: Search) -> float:
+    """Return the load up to which a calm period counts as proof."""
+    if search.tolerated is None:
+        return search.limit or inf
+    # A period with a tolerated harm proves a load only if the harm is known to be independent of the load.
+    return search.good if search.tolerated.verdict is Verdict.MAXIMUM else inf
+
+
+def _is_retest_due(ctx: DecisionContext, search: Search) -> bool:
+    """Return whether the pause is over, and the limit is what prevents the next step."""
+    return pauses.is_over(ctx, search.pause) and replicas(ctx) > max(after_step(ctx.target.replicas), 1)
+
+
+def _are_pods_nearly_full(ctx: DecisionContext, search: Search, mean: Outcome) -> bool:
+    """Return whether runs have become a little slower, or scrapes wait.
+
+    The period's mean is current but noisy. The ten-minute mean is steady, but may still show an earlier overload. It is
+    therefore moved to near the period's mean.
+    """
+    seconds = min(max(run_seconds(ctx), mean.run_seconds / DRIFT_FACTOR), FULL_SLOWDOWN_FACTOR * mean.run_seconds)
+    return seconds > FULL_SLOWDOWN_FACTOR * search.expected.run_seconds or scrapes.is_wait_noticeable(ctx)
+
+
+def _usual_run_seconds(ctx: DecisionContext, search: Search, mean: Outcome) -> float:
+    """Average a period into the usual run time. It falls at once, but rises so slowly that a step's slowdown shows."""
+    latest = max(mean.run_seconds, run_seconds(ctx))
+    previous = search.usual.run_seconds or latest
+    averaged = _averaged(previous, min(mean.run_seconds, DRIFT_FACTOR * previous))
+    return min(averaged, DRIFT_FACTOR * latest)
+
+
+def _averaged(usual: float, latest: float) -> float:
+    return usual + USUAL_WEIGHT * (latest - usual)
