@@ -86,7 +86,7 @@ def test_a_miss_that_pods_do_not_cure_is_reported_and_then_stays_at_rest():
 @pytest.mark.parametrize(("seconds", "is_tested"), [(20, False), (240, True)])
 @pytest.mark.full
 def test_a_recovery_is_not_credited_to_pods_for_long(seconds, is_tested):
-    service = Ungated(Agent(seconds=10), 2, gauge=False, pods=4).run(300)
+    service = Ungated(Agent(seconds=10), 2, gauge=False, pods=4).run(420)
     service.agent.error_ratio = 0.3
     service.run(seconds).agent.error_ratio = 0.0
     assert service.run(2400).last.settings.replicas <= service.figures(0, 300).max_pods + 1
@@ -292,3 +292,21 @@ def test_the_kills_of_a_leak_are_no_harm():
         for leak in (None, Leak(bytes_per_second=1e5, seconds=1200, seen_at=now))
     ]
     assert limits[0] > 0 == limits[1]
+
+
+def test_runs_that_have_become_longer_for_good_do_not_keep_a_growing_service_at_its_first_load_per_pod():
+    def grown(first_seconds):
+        service = Threaded(0.5, threads=inf, pods=3, seconds=first_seconds, latency_target=90).run(900)
+        service.seconds = 10.0
+        service.run(900).rate = 3.0
+        return fmean(service.run(3000).replicas(since=4200))
+
+    assert grown(first_seconds=4.0) < 1.3 * grown(first_seconds=10.0)
+
+
+def test_a_latency_just_above_its_target_is_tested_within_minutes():
+    class JustTooSlow(Threaded):
+        def _exported(self, answering):
+            return super()._exported(answering) | {SignalName.LATENCY: 1.06 * self.latency_target}
+
+    assert Reason.LATENCY_OBJECTIVE in reasons(JustTooSlow(2.0, threads=inf, pods=5).run(600))

@@ -23,6 +23,7 @@ from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.evidence import ERROR_EFFECT_FACTOR, ERROR_SHARE, mean_of, target
 from agentscaler.core.estimators.search.harm import is_on_trial
 from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, most_useful_replicas, steady_rate
+from agentscaler.core.estimators.slo import latency
 from agentscaler.core.estimators.slo.significance import exceeds
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.misses import Measurement, Objective
@@ -66,6 +67,9 @@ A backlog outlasts its cause, so other rules may have added far more pods than w
 def after_harm(ctx: DecisionContext, search: Search, window: Outcome, sign: Sign) -> Search:
     """Lower the limit, or tolerate the harm if that has not helped or cannot add pods."""
     episode = search.episode
+    if sign is Sign.LATENCY and latency.is_out_of_reach(ctx):  # The result of a test is certain.
+        limit = episode.limit_before if episode else search.limit
+        return _tolerate(ctx, replace(search, limit=limit), window, Verdict.OUT_OF_REACH)
     if episode is None:
         return _begin(ctx, search, window, sign)
 
@@ -97,7 +101,8 @@ def is_worse(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
     """Return whether one harm is larger than another. Errors come first, because runs that fail are often quick."""
     if more_runs_fail(ctx, outcome, other):
         return True
-    latency_factor = OWN_HISTOGRAM_EFFECT_FACTOR if ctx.has_unknown_capacity else TIME_EFFECT_FACTOR
+    has_fine_buckets = ctx.state.capacity.has_cohort_counters  # as a gate or a client library has
+    latency_factor = TIME_EFFECT_FACTOR if has_fine_buckets else OWN_HISTOGRAM_EFFECT_FACTOR
     has_higher_latency = outcome.latency_seconds > latency_factor * other.latency_seconds
     are_runs_slower = outcome.run_seconds > TIME_EFFECT_FACTOR * other.run_seconds
     return (has_higher_latency or are_runs_slower) and not more_runs_fail(ctx, other, outcome)

@@ -15,7 +15,6 @@ from __future__ import annotations
 from math import inf, log
 
 from agentscaler.core.estimators.search.results import steady_rate
-from agentscaler.core.estimators.slo import latency
 from agentscaler.core.estimators.slo.hidden_wait import hidden_wait_seconds
 from agentscaler.core.estimators.slo.means import run_seconds
 from agentscaler.core.estimators.slo.measurement import measure_window, targets
@@ -40,8 +39,12 @@ ERROR_EFFECT_FACTOR = 1.6
 LATENCY_EFFECT_FACTOR = 1.5
 """The same for a latency quantile, which can jump within a wide bucket of its histogram."""
 
-LATENCY_ALLOWANCE = 1.05
-"""Runs count as slow from this multiple of the target, because a quantile is only interpolated."""
+LATENCY_ALLOWANCE = 1.02
+"""Runs count as slow from this multiple of the target.
+
+A latency that shares a wide bucket with its target counts as equal to it, and has to lower the excess. With a larger
+allowance, a small miss would be reported long before it is tested.
+"""
 
 MIN_LATENCY_SHARE = 0.5
 """A lower latency counts as this share of the allowed one, so that one quick window does not erase the excess."""
@@ -57,8 +60,7 @@ def last_window(ctx: DecisionContext) -> Outcome:
     window_seconds = ctx.policy.window_seconds
     added_pods = sum(max(change.amount, 0) for change in ctx.state.changes if ctx.now - change.at < window_seconds)
     errors = measure_window(ctx, Objective.ERROR_RATE)
-    # Pods cannot meet a latency that is out of reach, so it is no evidence against a load.
-    seconds = None if latency.is_out_of_reach(ctx) else measure_window(ctx, Objective.LATENCY)
+    seconds = measure_window(ctx, Objective.LATENCY)
     return Outcome(
         load=steady_rate(ctx) / max(ctx.target.replicas - added_pods, 1),
         error_ratio=errors.value if errors else 0.0,
@@ -81,21 +83,26 @@ def add_runs(ctx: DecisionContext, search: Search, window: Outcome) -> Search:
         search,
         period=_tallied(ctx, search.period or Tally(), runs, window),
         episode=episode,
-        error_excess=max(search.error_excess + extra_failures / HARMFUL_FAILURES, 0.0),
-        latency_excess=max(search.latency_excess + slow_runs / HARMFUL_SLOW_RUNS, 0.0),
+        error_excess=_clamped(search.error_excess + extra_failures / HARMFUL_FAILURES),
+        latency_excess=_clamped(search.latency_excess + slow_runs / HARMFUL_SLOW_RUNS),
     )
 
 
 def mean_of(tally: Tally) -> Outcome:
     """Return the means of a tally, or zeros if it is empty. A tally has no latency, because quantiles do not add up."""
-    if min(tally.runs, tally.seconds) <= 0:
+    if tally.seconds <= 0:
         return Outcome()
     return Outcome(
         load=tally.summed_load / tally.seconds,
-        error_ratio=tally.failed_runs / tally.runs,
-        run_seconds=tally.run_seconds / tally.runs,
+        error_ratio=tally.failed_runs / tally.runs if tally.runs > 0 else 0.0,  # All requests may have been quick.
+        run_seconds=tally.summed_run_seconds / tally.seconds,
         runs=tally.runs,
     )
+
+
+def _clamped(excess: float) -> float:
+    """Keep an excess between 0 and a harm, so that neither good runs nor an incident that has ended build up credit."""
+    return min(max(excess, 0.0), 1.0)
 
 
 def _tallied(ctx: DecisionContext, tally: Tally, runs: float, window: Outcome) -> Tally:
@@ -104,7 +111,7 @@ def _tallied(ctx: DecisionContext, tally: Tally, runs: float, window: Outcome) -
         summed_load=tally.summed_load + ctx.elapsed * steady_rate(ctx) / max(ctx.target.replicas, 1),
         runs=tally.runs + runs,
         failed_runs=tally.failed_runs + runs * window.error_ratio,
-        run_seconds=tally.run_seconds + runs * window.run_seconds,
+        summed_run_seconds=tally.summed_run_seconds + ctx.elapsed * window.run_seconds,
     )
 
 

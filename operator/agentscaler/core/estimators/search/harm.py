@@ -1,8 +1,9 @@
 """Do clients suffer from the current load?
 
-An excess of failed or slow runs (see `evidence`) is a harm for every service. Pods of unknown capacity have nothing
-else that protects them, so weaker signs count for them too: an OOM kill, and at a load that is on trial, two or three
-failed runs or a slowdown. Their own metrics may omit the wait for a thread, and then never show a missed objective.
+An excess of failed or slow runs (see `evidence`) is a harm once the miss has lasted for a few minutes. Pods of unknown
+capacity have nothing else that protects them, so an OOM kill counts for them too. At a load that is on trial, so do two
+or three failed runs or a slowdown, and at once. Their own metrics may omit the wait for a thread, and then never show a
+missed objective.
 
 Invariant: a single failed run is no harm.
 
@@ -36,9 +37,11 @@ NEGLIGIBLE_ERROR_SHARE = 0.2
 
 def find_harm(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | None:
     """Return the first sign that clients suffer, or None if there is none."""
-    if search.error_excess > 1 and _may_act_on(ctx, Objective.ERROR_RATE):
+    # Otherwise, a brief incident may be the cause, or a burst that the worker limit and the queue already handle.
+    is_load_suspect = ctx.has_unknown_capacity and (search.episode is not None or is_on_trial(search, window))
+    if search.error_excess >= 1 and (is_load_suspect or _has_miss_lasted(ctx, search, Objective.ERROR_RATE)):
         return Sign.ERRORS
-    if search.latency_excess > 1 and _may_act_on(ctx, Objective.LATENCY):
+    if search.latency_excess >= 1 and (is_load_suspect or _has_miss_lasted(ctx, search, Objective.LATENCY)):
         return Sign.LATENCY
     if not ctx.has_unknown_capacity:
         return None
@@ -60,15 +63,12 @@ def unusual_failures(ctx: DecisionContext, search: Search, outcome: Outcome) -> 
     return (outcome.error_ratio - negligible_ratio) * outcome.runs - usual - FAILURE_SIGMAS * sqrt(usual)
 
 
-def _may_act_on(ctx: DecisionContext, objective: Objective) -> bool:
-    """Return whether an excess is the search's business yet.
-
-    For pods of known capacity, the worker limit and the queue act first. The search waits for a lasting, clear miss.
-    """
-    if ctx.has_unknown_capacity:
-        return True
+def _has_miss_lasted(ctx: DecisionContext, search: Search, objective: Objective) -> bool:
+    """Return whether an objective has been missed for longer than a momentary incident stays in its signal."""
     miss = misses.find(ctx, objective)
-    return miss is not None and miss.is_clear and ctx.now - miss.since >= SUSTAINED_WINDOWS * ctx.policy.window_seconds
+    if miss is None or miss.seen_at != ctx.now:
+        return False
+    return ctx.now - max(miss.since, search.settled_at) >= SUSTAINED_WINDOWS * ctx.policy.window_seconds
 
 
 def _failed_trial(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | None:

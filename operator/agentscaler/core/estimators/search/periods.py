@@ -19,10 +19,10 @@ from math import inf
 from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.episodes import GROSS_MARGIN, more_runs_fail
-from agentscaler.core.estimators.search.evidence import mean_of, target
+from agentscaler.core.estimators.search.evidence import LATENCY_EFFECT_FACTOR, mean_of, target
 from agentscaler.core.estimators.search.harm import unusual_failures
 from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, STEP_FACTOR, after_step, replicas
-from agentscaler.core.estimators.slo.means import is_slower_than, run_seconds
+from agentscaler.core.estimators.slo.means import SLOWDOWN_FACTOR, is_slower_than, run_seconds
 from agentscaler.core.estimators.slo.measurement import SUSTAINED_WINDOWS
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.misses import Objective
@@ -78,7 +78,7 @@ def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
     if has_tolerated_harm_ended or _is_tolerance_outdated(ctx, search, mean):
         search = replace(search, tolerated=None)
     if search.tolerated is None:
-        search = replace(search, usual=replace(search.usual, run_seconds=_usual_run_seconds(ctx, search, mean)))
+        search = _with_usual_run_time(ctx, search, mean)
     search = replace(search, usual=replace(search.usual, load=mean.load))
     if _has_episode_ended(ctx, search):
         search = replace(search, episode=None)
@@ -99,12 +99,13 @@ def _is_tolerance_outdated(ctx: DecisionContext, search: Search, mean: Outcome) 
     """Return whether pods have to be tried again against what remains of a tolerated harm.
 
     A harm that has clearly shrunk was an incident on top of another harm. If it stayed tolerated, steps could remove
-    pods until as many runs fail again.
+    pods until it is as large again.
     """
-    tolerated = search.tolerated
-    return tolerated is not None and (
-        pauses.is_over(ctx, search.tolerance) or more_runs_fail(ctx, tolerated.outcome, mean)
-    )
+    if search.tolerated is None:
+        return False
+    harm = search.tolerated.outcome
+    has_shrunk = more_runs_fail(ctx, harm, mean) or harm.run_seconds > LATENCY_EFFECT_FACTOR * mean.run_seconds
+    return has_shrunk or pauses.is_over(ctx, search.tolerance)
 
 
 def _has_episode_ended(ctx: DecisionContext, search: Search) -> bool:
@@ -124,7 +125,7 @@ def _return_after_incident(search: Search, *, has_tolerated_harm_ended: bool) ->
 
     That happens at most once, because a harm after the return lowers the good load too.
     """
-    is_far_below_good = SAME_LOAD_FACTOR * GROSS_MARGIN * search.limit < search.good
+    is_far_below_good = GROSS_MARGIN * search.limit < SAME_LOAD_FACTOR * search.good
     if search.limit and (has_tolerated_harm_ended or is_far_below_good):
         return replace(search, limit=max(search.limit, search.good), episode=None)
     return search
@@ -153,12 +154,28 @@ def _are_pods_nearly_full(ctx: DecisionContext, search: Search, mean: Outcome) -
     return seconds > FULL_SLOWDOWN_FACTOR * search.expected.run_seconds or scrapes.is_wait_noticeable(ctx)
 
 
-def _usual_run_seconds(ctx: DecisionContext, search: Search, mean: Outcome) -> float:
+def _with_usual_run_time(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
     """Average a period into the usual run time. It falls at once, but rises so slowly that a step's slowdown shows."""
     latest = max(mean.run_seconds, run_seconds(ctx))
     previous = search.usual.run_seconds or latest
+    if _have_runs_changed(ctx, search, mean):
+        # Longer runs fill a pod at a lower load.
+        good = min(search.good, max(search.good * previous / latest, mean.load))
+        return replace(search, good=good, usual=replace(search.usual, run_seconds=latest))
     averaged = _averaged(previous, min(mean.run_seconds, DRIFT_FACTOR * previous))
-    return min(averaged, DRIFT_FACTOR * latest)
+    return replace(search, usual=replace(search.usual, run_seconds=min(averaged, DRIFT_FACTOR * latest)))
+
+
+def _have_runs_changed(ctx: DecisionContext, search: Search, mean: Outcome) -> bool:
+    """Return whether runs have become clearly longer for another reason than the load, such as longer questions.
+
+    If that has needed pods for an objective, it counts as an incident, whose end the usual run time has to show.
+    """
+    is_load_proven = mean.load <= SAME_LOAD_FACTOR * search.good
+    needs_pods = search.sign is not Sign.WAITS and replicas(ctx) > after_step(ctx.target.replicas)
+    usual_seconds = search.usual.run_seconds
+    are_runs_longer = mean.run_seconds > SLOWDOWN_FACTOR * usual_seconds > 0 and is_slower_than(ctx, usual_seconds)
+    return is_load_proven and are_runs_longer and not needs_pods
 
 
 def _averaged(usual: float, latest: float) -> float:
