@@ -6,6 +6,7 @@ event, because the status of a stream or of an accepted job says nothing about i
 
 import asyncio
 import json
+import time
 from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any, Literal
@@ -19,7 +20,7 @@ LAST_EVENT = {"done": True}
 
 Status = Literal["ok", "error", "rejected", "lost", "timeout"]
 Outcome = tuple[Status, float | None]
-"""How a run ended, and the queue wait that the agent reported."""
+"""How a run ended, and its wait: the queue wait that the agent reported, or a stream's time from headers to event."""
 Client = Callable[[aiohttp.ClientSession, str, dict[str, Any]], Awaitable[Outcome]]
 """Takes the session, the agent's base URL and the parameters of the run."""
 Shape = Literal["post", "post-stream", "get-stream", "websocket", "job"]
@@ -102,10 +103,13 @@ def by_shape(jobs: Jobs) -> dict[Shape, Client]:
 
 
 async def _read_events(response: aiohttp.ClientResponse) -> Outcome:
-    text = await response.text()
-    status, queue_wait = _outcome(response)
+    responded_at = time.monotonic()
+    first_line = await response.content.readline()
+    first_event_seconds = time.monotonic() - responded_at
+    text = (first_line + await response.content.read()).decode()
+    status, _ = _outcome(response)
     is_cut_off = status == "ok" and not text.endswith(f"data: {json.dumps(LAST_EVENT)}\n\n")
-    return "lost" if is_cut_off else status, queue_wait
+    return "lost" if is_cut_off else status, first_event_seconds
 
 
 def _outcome(response: aiohttp.ClientResponse) -> Outcome:

@@ -34,7 +34,7 @@ class Record(NamedTuple):
     status: Status
     latency_seconds: float
     pod: str  # empty if no pod was ready or none accepted the connection
-    queue_wait_seconds: float | None  # as reported by the agent, or None
+    queue_wait_seconds: float | None  # see `load_clients.Outcome`
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ A run relays the tokens of a model. Four threads make these calls, so further ru
 import asyncio
 import json
 import os
+import time
 import urllib.request
 from collections.abc import AsyncIterator, Callable
 from concurrent.futures import ThreadPoolExecutor
@@ -14,6 +15,7 @@ from http.client import HTTPResponse
 
 from fastapi import FastAPI, WebSocket, WebSocketDisconnect
 from fastapi.responses import StreamingResponse
+from prometheus_client import Histogram
 from prometheus_fastapi_instrumentator import Instrumentator
 
 PROVIDER_URL = os.environ["OPENAI_BASE_URL"]
@@ -23,6 +25,7 @@ CALL_TIMEOUT_SECONDS = 60
 
 app = FastAPI()
 Instrumentator(excluded_handlers=["/health", "/metrics"]).instrument(app).expose(app)
+first_token = Histogram("first_token_seconds", "Time to the first token.", buckets=(1, 2, 5, 10, 30, 60))
 threads = ThreadPoolExecutor(THREADS)
 jobs: set[asyncio.Task[None]] = set()
 """The event loop keeps only weak references to its tasks."""
@@ -51,8 +54,12 @@ async def run(question: str) -> AsyncIterator[dict[str, object]]:
     )
     call.add_done_callback(lambda _: tokens.put_nowait(None))
     try:
-        while (token := await tokens.get()) is not None:
+        asked_at = time.monotonic()
+        token = await tokens.get()
+        first_token.observe(time.monotonic() - asked_at)
+        while token is not None:
             yield {"token": token}
+            token = await tokens.get()
         await call
         yield {"done": True}
     finally:
