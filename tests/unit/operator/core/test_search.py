@@ -310,3 +310,15 @@ def test_a_latency_just_above_its_target_is_tested_within_minutes():
             return super()._exported(answering) | {SignalName.LATENCY: 1.06 * self.latency_target}
 
     assert Reason.LATENCY_OBJECTIVE in reasons(JustTooSlow(2.0, threads=inf, pods=5).run(600))
+
+
+def test_errors_just_within_the_objective_cause_no_series_of_tests_after_an_incident():
+    class AlwaysSomeErrors(Threaded):
+        def _exported(self, answering):
+            return super()._exported(answering) | {SignalName.ERROR_RATIO: self.error_ratio}
+
+    service = AlwaysSomeErrors(2.0, threads=inf, pods=4, error_ratio=0.009).run(1500)
+    service.error_ratio = 0.3
+    service.run(300).error_ratio = 0.009
+    service.run(7200)
+    assert fmean(service.replicas(since=6000)) < 8

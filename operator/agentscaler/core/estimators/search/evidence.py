@@ -118,10 +118,13 @@ def _tallied(ctx: DecisionContext, tally: Tally, runs: float, window: Outcome) -
 def _allowed_error_ratio(ctx: DecisionContext, search: Search) -> float:
     """Return the share of failed runs that adds nothing to the excess.
 
-    A service that meets its objective without a limit gets no test, however close it is to the target.
+    A service that meets its objective without a limit gets no test, however close it is to the target. Pods of known
+    capacity need no margin, because no step takes them close to a harm.
     """
-    share = ERROR_SHARE if search.limit else 1.0
-    allowed = min(share * target(ctx, Objective.ERROR_RATE), 1.0)
+    allowed = min(target(ctx, Objective.ERROR_RATE), 1.0)
+    if search.limit and ctx.has_unknown_capacity:
+        # The margin leaves out the usual failures, against which pods would be added without end.
+        allowed = min(allowed, max(ERROR_SHARE * allowed, ERROR_EFFECT_FACTOR * search.usual.error_ratio))
     if search.tolerated:
         return max(allowed, ERROR_EFFECT_FACTOR * search.tolerated.outcome.error_ratio)
     return allowed

@@ -37,7 +37,7 @@ NEGLIGIBLE_ERROR_SHARE = 0.2
 
 def find_harm(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | None:
     """Return the first sign that clients suffer, or None if there is none."""
-    # Otherwise, a brief incident may be the cause, or a burst that the worker limit and the queue already handle.
+    # Unless the load is suspect, the cause may be a brief incident, or a burst that the worker limit already handles.
     is_load_suspect = ctx.has_unknown_capacity and (search.episode is not None or is_on_trial(search, window))
     if search.error_excess >= 1 and (is_load_suspect or _has_miss_lasted(ctx, search, Objective.ERROR_RATE)):
         return Sign.ERRORS

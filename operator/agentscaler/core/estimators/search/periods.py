@@ -21,7 +21,7 @@ from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.episodes import GROSS_MARGIN, more_runs_fail
 from agentscaler.core.estimators.search.evidence import LATENCY_EFFECT_FACTOR, mean_of, target
 from agentscaler.core.estimators.search.harm import unusual_failures
-from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, STEP_FACTOR, after_step, replicas
+from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, STEP_FACTOR, after_step, replicas, verdict_on
 from agentscaler.core.estimators.slo.means import SLOWDOWN_FACTOR, is_slower_than, run_seconds
 from agentscaler.core.estimators.slo.measurement import SUSTAINED_WINDOWS
 from agentscaler.core.model.context import DecisionContext
@@ -74,7 +74,9 @@ def after_period(ctx: DecisionContext, search: Search, period: Tally, window: Ou
 
 def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
     """Raise the good load and perhaps the limit, and allow the next step unless the pods are nearly full."""
-    has_tolerated_harm_ended = search.tolerated is not None and not ctx.state.misses
+    # A harm within the objectives has no miss whose end would show that it is over.
+    was_miss_tolerated = verdict_on(ctx, Objective.ERROR_RATE) or verdict_on(ctx, Objective.LATENCY)
+    has_tolerated_harm_ended = bool(was_miss_tolerated) and not ctx.state.misses
     if has_tolerated_harm_ended or _is_tolerance_outdated(ctx, search, mean):
         search = replace(search, tolerated=None)
     if search.tolerated is None:
