@@ -35,6 +35,8 @@ def play(cluster: KindCluster, namespace: str) -> None:
     provider = workload.upstream(answer_seconds=0.5, token_seconds=1.95)
     deployment, load_balancer = shapes.manifests(SERVICE)
     deployment["spec"]["replicas"] = FIRST_PODS
+    (container,) = deployment["spec"]["template"]["spec"]["containers"]
+    container["env"].append({"name": "TIMES_FIRST_TOKEN", "value": "true"})
     cluster.apply(workload.in_namespace(namespace, *provider, deployment, load_balancer))
     wait_pods(cluster, namespace, f"app={SERVICE.name}", FIRST_PODS)
     agent_deployment = shapes.agent_deployment(SERVICE, MAX_PODS)
