@@ -119,4 +119,14 @@ nav:
   - Development:
       - development/architecture.md
       - development/recipes.md
-      - development/benchmarks.md
+  - Benchmarks:
+      - benchmarks/keda.md
+      - benchmarks/objectives.md
+      - benchmarks/random-agents.md
+      - benchmarks/control.md
+      - benchmarks/ablation.md
+      - benchmarks/tuning.md
+      - benchmarks/scale.md
+      - benchmarks/gate.md
+      - benchmarks/gate-limits.md
+      - benchmarks/wake.md
