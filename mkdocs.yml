@@ -42,10 +42,6 @@ nav:
       - concepts/without-the-gate.md
       - concepts/metrics.md
       - concepts/gate.md
-      - concepts/background-runs.md
-      - concepts/shared-queue.md
-      - concepts/egress-proxy.md
-      - concepts/response-cache.md
       - concepts/failure-behavior.md
   - How-to guides:
       - how-to/adopt-a-deployment.md
@@ -65,10 +61,13 @@ nav:
       - how-to/stateful-agents.md
       - how-to/share-between-clients.md
       - how-to/custom-metrics.md
-      - how-to/limit-provider-calls.md
       - how-to/meshes-and-load-balancers.md
       - how-to/cache-responses.md
       - how-to/simulate.md
+      - how-to/streams-and-websockets.md
+      - how-to/background-jobs.md
+      - how-to/share-the-queue.md
+      - how-to/model-providers.md
       - Frameworks:
           - how-to/frameworks/index.md
           - how-to/frameworks/stacks.md
@@ -110,10 +109,6 @@ nav:
       - reference/agent-contract.md
       - reference/framework-settings.md
       - reference/gate.md
-      - reference/shared-queue.md
-      - reference/egress-proxy.md
-      - reference/response-cache.md
-      - reference/inject.md
       - reference/simulation.md
       - reference/demo.md
   - Development:
