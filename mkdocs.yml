@@ -89,7 +89,6 @@ nav:
       - operations/monitoring.md
       - operations/sizing.md
       - operations/upgrade.md
-      - operations/versions.md
   - Troubleshooting:
       - troubleshooting.md
       - runbook.md

@@ -28,5 +28,5 @@ def test_the_release_pins_the_base_image_of_the_dockerfile() -> None:
 
 
 def test_this_version_is_the_supported_one() -> None:
-    page = (ROOT / "docs" / "operations" / "versions.md").read_text()
+    page = (ROOT / "docs" / "operations" / "upgrade.md").read_text()
     assert re.findall(r"(?m)^\| ([\d.]+) \| Yes \|", page) == [".".join(__version__.split(".")[:2])]
