@@ -39,10 +39,7 @@ nav:
       - concepts/agentdeployment.md
       - concepts/scaling.md
       - concepts/visible-work.md
-      - concepts/without-the-gate.md
-      - concepts/metrics.md
       - concepts/gate.md
-      - concepts/failure-behavior.md
   - How-to guides:
       - how-to/adopt-a-deployment.md
       - how-to/scale-other-workloads.md
@@ -68,6 +65,8 @@ nav:
       - how-to/background-jobs.md
       - how-to/share-the-queue.md
       - how-to/model-providers.md
+      - how-to/scale-by-hand.md
+      - how-to/explain.md
       - Frameworks:
           - how-to/frameworks/index.md
           - how-to/frameworks/stacks.md
@@ -92,16 +91,14 @@ nav:
   - Troubleshooting:
       - troubleshooting.md
       - runbook.md
+      - operations/failure-behavior.md
   - Reference:
       - reference/api.md
       - reference/conditions.md
       - reference/cli.md
       - reference/helm-values.md
       - reference/metrics.md
-      - reference/scaling.md
       - reference/replica-rules.md
-      - reference/constraints.md
-      - reference/capacity.md
       - reference/signals.md
       - reference/exporters.md
       - reference/demand-templates.md
@@ -110,6 +107,7 @@ nav:
       - reference/gate.md
       - reference/simulation.md
       - reference/demo.md
+      - reference/glossary.md
   - Development:
       - development/architecture.md
       - development/recipes.md

@@ -45,7 +45,7 @@ This page lists every rule that decides how many replicas a service has. A *run*
 
 For example, the load needs 3 replicas, `recent-work` keeps 8, and `maximum` allows 6. The service gets 6. Some
 constraints bound the workers or the cache instead. They are listed too, because pods with fewer workers need more
-replicas. [Scaling constraints](constraints.md) explains those whose effect can be surprising."""
+replicas. [How scaling works](../concepts/scaling.md) explains the main rules with examples."""
 _EXAMPLE: Final = """\
 `agentscaler explain NAME` begins with the rules that apply now:
 
@@ -56,9 +56,8 @@ Why 6 replicas
   To change that: Raise spec.tuning.replicas.max.
 ```
 
-The first line is the need. The next names the constraint that determines the count, if there is one. Lines that start
-with `Without that` name the constraints that would apply next. A line that starts with `Assumption` means that the
-operator has not measured how many runs a pod can serve, and that you have not stated it."""
+The first line is the need, and the next names the constraint that determines the count.
+[Why does my service have N pods?](../how-to/explain.md) annotates the whole output."""
 _SPEC_FIELD: Final = re.compile(r"spec\.[\w.{}]*\w")
 _PLACEHOLDER: Final = re.compile(r"\{(\w+)[^}]*\}")
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from dataclasses import replace
 from typing import Any
 
@@ -28,7 +27,6 @@ from agentscaler.core.model.settings import Breaker, Cache, SettingName
 from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.sizing.windows import SCALE_IN_WINDOW_SECONDS
-from tests.support import ROOT
 from tests.support.core.worlds import (
     BUSY,
     FLOOD,
@@ -302,14 +300,6 @@ class TestStartingPods:
         loop = Loop()
         loop.target = replace(TARGET, pods=(Pod("a", START, START + 300, restarted=True),))
         assert loop.tick().state.startup.seconds == 30
-
-
-def test_docs_state_rules_only_for_causes_that_exist() -> None:
-    page = (ROOT / "docs" / "reference/constraints.md").read_text(encoding="utf-8")
-    rows = re.findall(r"^\| (`[a-z].*?`) \|", page, re.MULTILINE)
-    named = {label.strip("`") for labels in rows for label in labels.split(", ")}
-    assert named
-    assert named <= {cause.label for cause in Cause}
 
 
 def test_replica_constraint_is_reported_first() -> None:
