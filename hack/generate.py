@@ -24,6 +24,7 @@ from hack import (
     framework_pages,
     markdown,
     metrics_reference,
+    rbac_reference,
     readme_plot,
     recording_rules,
     rules_reference,
@@ -52,6 +53,8 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     yield templates, markdown.with_generated(templates, demand_reference.generate())
     settings = reference / "framework-settings.md"
     yield settings, markdown.with_generated(settings, framework_pages.generate_reference())
+    security = root / "docs" / "operations" / "security.md"
+    yield security, markdown.with_generated(security, rbac_reference.generate(root))
     for preset in framework_pages.presets():
         page = root / "docs" / "how-to" / "frameworks" / f"{preset.name}.md"
         yield page, markdown.with_generated(page, framework_pages.generate(preset))

@@ -8,8 +8,9 @@ import pytest
 
 from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.kube.client.permissions import RULES
 from agentscaler.telemetry.metrics import Telemetry
-from hack import api_reference, cli_reference, conditions_reference, generate, markdown
+from hack import api_reference, cli_reference, conditions_reference, generate, markdown, rbac_reference
 from hack.docstrings import assignments
 from tests.support import ROOT
 
@@ -114,6 +115,21 @@ def test_metrics_page_lists_every_exported_metric() -> None:
     exported = re.findall(r"(?m)^# TYPE (agentscaler_\w+)", Telemetry(object_metrics=True).text().decode())
     assert len(exported) > 20
     assert [name for name in exported if f"| `{name}` |" not in page and not name.endswith("_created")] == []
+
+
+def test_the_table_of_permissions_has_every_rule_that_the_operator_needs() -> None:
+    page = (ROOT / "docs/operations/security.md").read_text()
+    rows = dict(re.findall(r"(?m)^\| \S+ \| `(\S+)` \| ([^|]+) \|", page))
+    missing = [(rule.resource, verb) for rule in RULES for verb in rule.verbs if verb not in rows[rule.resource]]
+    assert missing == []
+    assert "and delete with `rbac.takeOver`" in rows["deployments"]
+
+
+def test_a_permission_that_the_table_would_omit_is_an_error() -> None:
+    readable = "- apiGroups: [apps]\n  resources: [deployments]\n  verbs: [get]\n"
+    assert len(rbac_reference.permissions(readable)) == 1
+    with pytest.raises(ValueError, match="each with a list on one line"):
+        rbac_reference.permissions(readable + "- apiGroups:\n    - apps\n")
 
 
 def test_wrapping_does_not_start_a_list() -> None:
