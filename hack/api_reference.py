@@ -6,14 +6,16 @@ import json
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
+from pathlib import Path
 from typing import Any, Final
 
 from agentscaler.api.crd import API_VERSION, COLUMNS, KIND, render
 from agentscaler.api.rules import VALIDATIONS
-from hack import markdown
+from hack import api_examples, markdown
 
 Schema = dict[str, Any]
 
+_MANIFEST: Final = Path(__file__).resolve().parents[1] / "examples" / "annotated.yaml"
 _DEFAULT_MARKER: Final = re.compile(r"\sEffective default:\s")
 _BOUNDS: Final = (
     ("minimum", "maximum", ""),
@@ -33,8 +35,11 @@ _STATED_ONCE: Final = re.compile(r"(min|initial) must not be |\w+ requires provi
 _REMEDY: Final = re.compile(r": (?!false)")
 """What separates a rule from its remedy in a validation message."""
 _INTRODUCTION: Final = f"""\
-An AgentDeployment has `apiVersion: {API_VERSION}` and `kind: {KIND}`. Its short name is `agd`,
-and [every-field.yaml](../../examples/every-field.yaml) is an annotated example.
+An AgentDeployment has `apiVersion: {API_VERSION}` and `kind: {KIND}`. Its short name is `agd`.
+This manifest has the main fields. A *run* is one request to the agent, and a *worker* is a place for one run."""
+_CONVENTIONS: Final = """\
+The sections below describe every field, and each group of fields has an example. For an agent without the gate,
+[every-field.yaml](../../examples/every-field.yaml) is another whole manifest.
 
 ## Conventions
 
@@ -79,6 +84,8 @@ def generate() -> str:
     )
     blocks = (
         _INTRODUCTION,
+        f"```yaml\n{_MANIFEST.read_text(encoding='utf-8')}```",
+        _CONVENTIONS,
         markdown.bullets(_formats(message for _, message in _rules(root, ""))),
         "## `metadata.name`",
         markdown.bullets(_own_rules(rules["metadata.name"])),
@@ -121,6 +128,7 @@ def _fields(schema: Schema, path: str, rules: Mapping[str, list[str]], seen: dic
         yield markdown.paragraphs(description)
         yield markdown.wrap(" ".join(f"{each}." for each in facts if each))
         yield markdown.bullets(_own_rules(messages))
+        yield api_examples.example(field_path)
         if earlier is None and not bounds:
             seen[shape] = field_path
             yield from _fields(inner, inner_path, rules, seen)

@@ -32,6 +32,8 @@ def completed(document: dict[str, Any]) -> dict[str, Any]:
     """Turn a fragment into a manifest."""
     if set(document) == {"env"}:
         return {"kind": KIND, "spec": {"template": {"spec": {"containers": [CONTAINER | document]}}}}
+    if set(document) == {"spec"} and "scaleTargetRef" in document["spec"]:
+        return {"kind": KIND, **document}
     if set(document) == {"spec"}:
         return {"kind": KIND, "spec": {"template": {"spec": {"containers": [CONTAINER]}}} | document["spec"]}
     return document

@@ -10,7 +10,7 @@ from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.kube.client.permissions import RULES
 from agentscaler.telemetry.metrics import Telemetry
-from hack import api_reference, cli_reference, conditions_reference, generate, markdown, rbac_reference
+from hack import api_examples, api_reference, cli_reference, conditions_reference, generate, markdown, rbac_reference
 from hack.docstrings import assignments
 from tests.support import ROOT
 
@@ -84,6 +84,15 @@ def test_every_field_has_a_section_or_a_link_to_one() -> None:
     root = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]
     paths = [path for part in ("spec", "status") for path, _ in api_reference.leaves(root[part], part)]
     assert [path for path in paths if path.removesuffix("[]") not in sections and not path.startswith(linked)] == []
+
+
+def test_every_group_of_fields_has_an_example() -> None:
+    spec = crd.render()["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"]
+    fields = {f"spec.{name}": field for name, field in spec.items() if name != "tuning"}
+    fields |= {f"spec.tuning.{name}": field for name, field in spec["tuning"]["properties"].items()}
+    assert {path for path, field in fields.items() if "properties" in field} <= api_examples.PATHS
+    page = api_reference.generate()
+    assert [path for path in api_examples.PATHS if api_examples.example(path) not in page] == []
 
 
 def test_a_shared_validation_rule_is_printed_once_and_linked_from_its_fields() -> None:
