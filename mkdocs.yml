@@ -80,7 +80,6 @@ nav:
           - how-to/frameworks/agentgraph.md
           - how-to/frameworks/genericagents.md
           - how-to/frameworks/aiagentsharp.md
-          - how-to/frameworks/guides.md
   - Operations:
       - operations/prometheus.md
       - operations/security.md

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from pathlib import Path
 from typing import Final
 
 from agentscaler.api.spec import AgentDeploymentSpec
@@ -32,23 +34,42 @@ def presets() -> Iterator[Preset]:
     return (preset for preset in PRESETS.values() if preset is not generic.PRESET)
 
 
-def generate(preset: Preset) -> Iterator[str]:
-    """Yield the generated blocks of a framework's page."""
+def regions(root: Path, preset: Preset) -> Iterator[Iterable[str]]:
+    """Yield the generated parts of a framework's page: its manifest, if examples/ has one, and its preset."""
+    example = root / "examples" / f"{preset.name}.yaml"
+    if example.exists():
+        yield [f"```yaml\n{_manifest(example.read_text(encoding='utf-8'))}```"]
+    yield _preset(preset)
+
+
+def _manifest(example: str) -> str:
+    """Return an example without its opening comment, and without the objects of a broker."""
+    documents = re.sub(r"\A(#.*\n)+", "", example).split("---\n")
+    return "---\n".join(each for each in documents if "agentscaler.dev/" in each or "kind: ConfigMap" in each)
+
+
+def _preset(preset: Preset) -> Iterator[str]:
     yield "## Preset"
     yield markdown.wrap(
-        f"`spec.framework: {preset.name}` selects the preset, which was checked against {preset.checked}."
+        f"`spec.framework: {preset.name}` selects the framework's *preset*, a set of metric names and defaults. "
+        f"It was checked against {preset.checked}."
     )
     standard = set(signature.metric_names(CONTRACT))
     if own := [f"`{name}`" for name in signature.metric_names(preset.metrics) if name not in standard]:
         yield markdown.wrap(f"Without a gate, the operator reads these metrics: {', '.join(own)}.")
     usual = _defaults(generic.PRESET)
-    if differing := [(f"`{field}`", text) for field, text in _defaults(preset).items() if text != usual[field]]:
-        has_cache = any(field.startswith("`tuning.cache") for field, _ in differing)
-        exception = ", except those of the cache if you use `gate.cache`" if has_cache else ""
+    if differing := [(f"`spec.{field}`", text) for field, text in _defaults(preset).items() if text != usual[field]]:
+        has_cache = any(field.startswith("`spec.tuning.cache") for field, _ in differing)
+        exception = ", except those of the cache if you use `spec.gate.cache`" if has_cache else ""
         yield f"The preset changes these defaults{exception}:"
         yield markdown.table(("Field", "Default"), differing + _queue_defaults(preset))
+        if any(text == "`Off`" for _, text in differing):
+            yield "The operator does not tune a setting whose mode is `Off`."
         if _has_own_most_workers(preset):
-            yield "Behind the gate in delivery mode `Hot`, the maximum of the workers is that of `generic`."
+            yield markdown.wrap(
+                "Behind the gate, the [usual maximum](../../reference/api.md#spectuningworkersmax) of the workers "
+                "applies instead, unless you set `spec.delivery.mode: Restart`."
+            )
     if preset.adapter is None:
         return
     if _is_read_by_framework(preset.adapter):
@@ -84,7 +105,7 @@ def _queue_defaults(preset: Preset) -> list[tuple[str, str]]:
         "tuning.replicas.externalDemand.template": preset.queue.template,
         "tuning.replicas.externalDemand.runningTemplate": preset.queue.running_template,
     }
-    return [(f"`{field}`", f"`{value}`") for field, value in values.items() if value]
+    return [(f"`spec.{field}`", f"`{value}`") for field, value in values.items() if value]
 
 
 def _settings(adapter: Adapter, index: str) -> Iterator[str]:
@@ -107,11 +128,12 @@ def _delivery(setting: Setting) -> str:
     """Return when a setting is written, as the end of a sentence."""
     if setting.hot:
         return "can change live"
+    with_restart = "or follow the workers with `spec.delivery.mode: Restart`"
     if setting.is_pool(behind_gate=False):
-        return "are sized for `workers.max`, or follow the workers with `delivery.mode: Restart`"
+        return f"are sized for `spec.tuning.workers.max`, {with_restart}"
     if setting.is_pool(behind_gate=True):
-        return "are sized for `workers.max` behind the gate, or follow the workers with `delivery.mode: Restart`"
-    return "need `delivery.mode: Restart`"
+        return f"are sized for `spec.tuning.workers.max` behind the gate, {with_restart}"
+    return "need `spec.delivery.mode: Restart`"
 
 
 def _table(adapter: Adapter, settings: list[Setting]) -> str:

@@ -57,7 +57,7 @@ def files(root: Path) -> Iterator[tuple[Path, str]]:
     yield security, markdown.with_generated(security, rbac_reference.generate(root))
     for preset in framework_pages.presets():
         page = root / "docs" / "how-to" / "frameworks" / f"{preset.name}.md"
-        yield page, markdown.with_generated(page, framework_pages.generate(preset))
+        yield page, markdown.with_generated(page, *framework_pages.regions(root, preset))
 
 
 def update(root: Path, *, check: bool) -> list[Path]:

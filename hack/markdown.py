@@ -21,13 +21,16 @@ def page(title: str, source: str, blocks: Iterable[str]) -> str:
     return "\n\n".join((f"# {title}", notice, *filter(None, blocks))) + "\n"
 
 
-def with_generated(path: Path, blocks: Iterable[str]) -> str:
-    """Return a hand-written page with the text between its two markers replaced."""
-    before, begin, rest = path.read_text(encoding="utf-8").partition(_BEGIN)
-    _, end, after = rest.partition(_END)
-    if not (begin and end):
-        raise ValueError(f"{path} has no place for generated text. Add these two lines:\n{_BEGIN}{_END}")
-    return before + begin + "\n" + "\n\n".join(filter(None, blocks)) + "\n\n" + end + after
+def with_generated(path: Path, *regions: Iterable[str]) -> str:
+    """Return a hand-written page with the text between each pair of markers replaced by the blocks of one region."""
+    done, rest = "", path.read_text(encoding="utf-8")
+    for blocks in regions:
+        before, begin, rest = rest.partition(_BEGIN)
+        _, end, rest = rest.partition(_END)
+        if not (begin and end):
+            raise ValueError(f"{path} has no place for generated text. Add these two lines:\n{_BEGIN}{_END}")
+        done += before + begin + "\n" + "\n\n".join(filter(None, blocks)) + "\n\n" + end
+    return done + rest
 
 
 def escape(text: str) -> str:

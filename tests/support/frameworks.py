@@ -21,11 +21,12 @@ def example(framework: str, kind: str) -> dict[str, Any]:
     return found
 
 
+def program(framework: str) -> str:
+    """Return the sample program to which a framework's page links, or "" if it has none."""
+    return "".join(each.read_text() for each in (ROOT / "examples/programs").glob(f"{framework}*.*"))
+
+
 def page(framework: str) -> str:
-    """Return the part of a framework's page that is not generated."""
-    return (ROOT / "docs/how-to/frameworks" / f"{framework}.md").read_text().partition("<!-- Start")[0]
-
-
-def code_on_page(framework: str, language: str = r"\w+") -> str:
-    """Return the code blocks of a framework's page, or those in one language."""
-    return "".join(re.findall(f"```{language}\n(.*?)```", page(framework), re.DOTALL))
+    """Return the part of a framework's page that is not generated, followed by its sample program."""
+    text = (ROOT / "docs/how-to/frameworks" / f"{framework}.md").read_text()
+    return re.sub(r"(?s)<!-- Start.*?<!-- End.*?-->", "", text) + program(framework)

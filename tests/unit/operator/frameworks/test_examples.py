@@ -24,7 +24,7 @@ from agentscaler.sidecar.egress import assumed_variables, route_through_gate
 from agentscaler_gate.egress.cache.request import Scope, objection
 from agentscaler_gate.egress.upstream import Upstream
 from agentscaler_runtime.target import Target
-from tests.support.frameworks import GUIDED, code_on_page, example, page
+from tests.support.frameworks import GUIDED, example, page, program
 
 DECIDED = Settings(3, 12, Cache(64 * 2**20, 900), Breaker(50, 45, 60, 10, 2))
 CALLS: dict[str, dict[str, Any]] = {
@@ -137,17 +137,17 @@ def test_genericagents_base_file_has_what_its_loader_requires() -> None:
 
 
 @pytest.mark.parametrize(("framework", "flag"), [("aiagentsharp", "Succeeded"), ("genericagents", "IsSuccess")])
-def test_page_turns_a_failed_result_into_a_server_error(framework: str, flag: str) -> None:
-    assert re.search(rf"result\.{flag} \? .* : .*statusCode: 5\d\d", code_on_page(framework, "csharp"))
+def test_program_turns_a_failed_result_into_a_server_error(framework: str, flag: str) -> None:
+    assert re.search(rf"result\.{flag} \? .* : .*statusCode: 5\d\d", program(framework))
 
 
 @pytest.mark.parametrize("framework", GUIDED)
 def test_example_provides_the_variables_port_and_probe_that_its_page_uses(framework: str) -> None:
     (agent,) = example(framework, "AgentDeployment")["spec"]["template"]["spec"]["containers"]
-    code = code_on_page(framework)
+    code = program(framework)
     variables = {each["name"] for each in agent["env"]} | {"OPENAI_API_KEY"}  # which the user adds
     assert set(re.findall(r"\b(?:OPENAI|DOTNET)_\w+", page(framework))) <= variables
-    if framework != "agentgraph":  # Its page has no server.
+    if framework != "agentgraph":  # It has no sample program.
         assert re.findall(r"(?::|--port )(\d{4})\b", page(framework)) == [str(agent["ports"][0]["containerPort"])]
         assert agent["readinessProbe"]["httpGet"]["path"] + '"' in code
 
