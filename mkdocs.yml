@@ -29,87 +29,84 @@ markdown_extensions:
 
 nav:
   - Home: index.md
-  - Getting started:
+  - Get started:
+      - getting-started/install.md
       - getting-started/existing-service.md
       - getting-started/add-the-gate.md
-      - getting-started/install.md
       - getting-started/demo.md
-  - Concepts:
-      - concepts/overview.md
-      - concepts/agentdeployment.md
+      - how-to/explain.md
+  - Scale your kind of agent:
+      - how-to/custom-metrics.md
+      - how-to/streams-and-websockets.md
+      - how-to/background-jobs.md
+      - how-to/stateful-agents.md
+      - how-to/scale-on-a-queue.md
+      - how-to/scale-other-workloads.md
+  - Frameworks:
+      - how-to/frameworks/index.md
+      - how-to/frameworks/aiecs.md
+      - how-to/frameworks/agentflow.md
+      - how-to/frameworks/agentgraph.md
+      - how-to/frameworks/aiagentsharp.md
+      - how-to/frameworks/genericagents.md
+      - how-to/frameworks/langgraph.md
+      - how-to/frameworks/opentelemetry.md
+      - how-to/frameworks/celery.md
+      - how-to/frameworks/n8n.md
+      - how-to/frameworks/temporal.md
+      - how-to/frameworks/stacks.md
+  - Control scaling:
+      - how-to/set-slos.md
+      - how-to/schedules.md
+      - how-to/sleep.md
+      - how-to/scale-by-hand.md
+      - how-to/dry-run.md
+      - how-to/simulate.md
+  - Protect runs:
+      - how-to/model-providers.md
+      - how-to/cache-responses.md
+      - how-to/share-the-queue.md
+      - how-to/share-between-clients.md
+      - how-to/protect-long-runs.md
+      - how-to/manage-pod-memory.md
+  - Deploy:
+      - how-to/adopt-a-deployment.md
+      - how-to/migrate-from-hpa-or-keda.md
+      - how-to/keep-keda.md
+      - how-to/gitops.md
+      - how-to/meshes-and-load-balancers.md
+      - how-to/release-and-roll-back.md
+      - how-to/stop-using-agentscaler.md
+  - Operate:
+      - operations/prometheus.md
+      - operations/security.md
+      - operations/failure-behavior.md
+      - operations/monitoring.md
+      - operations/sizing.md
+      - operations/high-availability.md
+      - operations/upgrade.md
+      - troubleshooting.md
+      - runbook.md
+  - Understand:
       - concepts/scaling.md
       - concepts/visible-work.md
       - concepts/gate.md
-  - How-to guides:
-      - how-to/adopt-a-deployment.md
-      - how-to/scale-other-workloads.md
-      - how-to/protect-long-runs.md
-      - how-to/manage-pod-memory.md
-      - how-to/gitops.md
-      - how-to/keep-keda.md
-      - how-to/migrate-from-hpa-or-keda.md
-      - how-to/release-and-roll-back.md
-      - how-to/stop-using-agentscaler.md
-      - how-to/dry-run.md
-      - how-to/set-slos.md
-      - how-to/schedules.md
-      - how-to/scale-on-a-queue.md
-      - how-to/sleep.md
-      - how-to/stateful-agents.md
-      - how-to/share-between-clients.md
-      - how-to/custom-metrics.md
-      - how-to/meshes-and-load-balancers.md
-      - how-to/cache-responses.md
-      - how-to/simulate.md
-      - how-to/streams-and-websockets.md
-      - how-to/background-jobs.md
-      - how-to/share-the-queue.md
-      - how-to/model-providers.md
-      - how-to/scale-by-hand.md
-      - how-to/explain.md
-      - Frameworks:
-          - how-to/frameworks/index.md
-          - how-to/frameworks/stacks.md
-          - how-to/frameworks/langgraph.md
-          - how-to/frameworks/opentelemetry.md
-          - how-to/frameworks/celery.md
-          - how-to/frameworks/n8n.md
-          - how-to/frameworks/temporal.md
-          - how-to/frameworks/aiecs.md
-          - how-to/frameworks/agentflow.md
-          - how-to/frameworks/agentgraph.md
-          - how-to/frameworks/genericagents.md
-          - how-to/frameworks/aiagentsharp.md
-  - Operations:
-      - operations/prometheus.md
-      - operations/security.md
-      - operations/high-availability.md
-      - operations/monitoring.md
-      - operations/sizing.md
-      - operations/upgrade.md
-  - Troubleshooting:
-      - troubleshooting.md
-      - runbook.md
-      - operations/failure-behavior.md
+      - concepts/agentdeployment.md
   - Reference:
       - reference/api.md
       - reference/conditions.md
+      - reference/replica-rules.md
       - reference/cli.md
       - reference/helm-values.md
       - reference/metrics.md
-      - reference/replica-rules.md
       - reference/signals.md
       - reference/exporters.md
       - reference/demand-templates.md
+      - reference/gate.md
+      - reference/glossary.md
+  - For library authors:
       - reference/agent-contract.md
       - reference/framework-settings.md
-      - reference/gate.md
-      - reference/simulation.md
-      - reference/demo.md
-      - reference/glossary.md
-  - Development:
-      - development/architecture.md
-      - development/recipes.md
   - Benchmarks:
       - benchmarks/keda.md
       - benchmarks/objectives.md
@@ -117,7 +114,10 @@ nav:
       - benchmarks/control.md
       - benchmarks/ablation.md
       - benchmarks/tuning.md
-      - benchmarks/scale.md
       - benchmarks/gate.md
       - benchmarks/gate-limits.md
+      - benchmarks/scale.md
       - benchmarks/wake.md
+  - For maintainers:
+      - development/architecture.md
+      - development/recipes.md

@@ -69,5 +69,5 @@ def _row(permission: Permission) -> tuple[str, ...]:
         f"`{permission.group}`" if permission.group else "Core",
         f"`{permission.resource}`" + ", only its own" * permission.is_restricted_by_name,
         _OPTIONAL_VERB.sub(r", and \g<verb> with `\g<value>`", permission.verbs),
-        markdown.escape(permission.purpose),
+        markdown.escape(permission.purpose) or "As in the row above.",
     )
