@@ -36,7 +36,7 @@ spec:
       max: 40
       schedules:                            # other bounds at certain times
         - {name: office, days: [Mon, Tue, Wed, Thu, Fri], start: "08:30", end: "18:00", timeZone: Europe/Berlin, min: 6}
-      behavior:                             # as in an HPA; default: the operator adapts its own window
+      behavior:                             # as in an HPA, whose defaults then apply to the rest; default: none
         scaleDown: {stabilizationWindowSeconds: 600}
       fallback: {failureThreshold: 4, replicas: 8}    # at least 8 pods while metrics are missing
     workers:                                # the concurrent runs that one pod admits
