@@ -45,8 +45,7 @@ def find_harm(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | N
         return Sign.LATENCY
     if not ctx.has_unknown_capacity:
         return None
-    # A leak fills a pod at any load.
-    if ctx.state.pod_limit.killed_at > ctx.state.decided_at and ctx.state.leak is None:
+    if _has_load_killed_pod(ctx):
         return Sign.KILLS
     return _failed_trial(ctx, search, window) if is_on_trial(search, window) else None
 
@@ -69,6 +68,11 @@ def _has_miss_lasted(ctx: DecisionContext, search: Search, objective: Objective)
     if miss is None or miss.seen_at != ctx.now:
         return False
     return ctx.now - max(miss.since, search.settled_at) >= SUSTAINED_WINDOWS * ctx.policy.window_seconds
+
+
+def _has_load_killed_pod(ctx: DecisionContext) -> bool:
+    """Return whether a pod was OOMKilled since the last decision. A leak does that at any load, so it is left out."""
+    return ctx.state.pod_limit.killed_at > ctx.state.decided_at and ctx.state.leak is None
 
 
 def _failed_trial(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | None:
