@@ -143,9 +143,10 @@ def measure(agent: PlainAgent, policy: Policy, timeline: ClientTimeline) -> Figu
     """Simulate the agent under one autoscaler, and fill in the timeline."""
     since = agent.variant.warm_up_seconds
     watched = _Watched(policy, since)
+    timeline.times_first_token = agent.times_first_token
     world, _, hours = play(prepare(agent.load.trace(0), agent.variant, 0, reference=False), watched, timeline)
     measured = world.state.arrival >= since
-    latencies = world.state.latency[measured & (world.state.fate == state.DONE)]
+    latencies = timeline.latencies()[measured & (world.state.fate == state.DONE)]
     first_pass = bisect_left(timeline.seconds, since)
     changes = zip(timeline.seconds, pairwise(timeline.wanted), strict=False)
     figures = Figures(

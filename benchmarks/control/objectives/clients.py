@@ -10,7 +10,7 @@ from agentscaler_cli.simulate.engine import state
 from agentscaler_cli.simulate.engine.state import Floats, State
 from agentscaler_cli.simulate.engine.world import World
 from agentscaler_cli.simulate.run import Timeline
-from benchmarks.control.objectives.agents import ERROR_RATIO, QUANTILE
+from benchmarks.control.objectives.agents import ERROR_RATIO, FIRST_TOKEN_SECONDS, QUANTILE
 
 PERIOD_SECONDS = 300
 """The length of the periods whose failed runs are compared."""
@@ -56,6 +56,8 @@ class ClientTimeline(Timeline):
 
     unsuccessful: list[int] = field(default_factory=list)
     """Cumulative. It includes all causes."""
+    times_first_token: bool = False
+    """Whether a latency ends with the first token of a run."""
     _state: State | None = None
 
     def note(self, world: World, ready: int) -> None:
@@ -64,14 +66,19 @@ class ClientTimeline(Timeline):
         self.unsuccessful.append(int(world.state.ints[_FAILURES].sum()))
         self._state = world.state
 
+    def latencies(self) -> Floats:
+        """Return the latency that the objective limits, for each request. It is NaN unless the run succeeded."""
+        assert self._state is not None
+        whole_runs = self._state.latency.astype(np.float64)
+        return whole_runs - self._state.service + FIRST_TOKEN_SECONDS if self.times_first_token else whole_runs
+
     def windows(self) -> list[Ended]:
         """Return, for each pass, the runs that ended in the `WINDOW_PASSES` before it."""
         assert self._state is not None
         succeeded = self._state.fate == state.DONE
-        latencies = self._state.latency[succeeded].astype(np.float64)
-        ends = self._state.arrival[succeeded] + latencies
+        ends = self._state.arrival[succeeded] + self._state.latency[succeeded]
         order = np.argsort(ends)
-        latencies = latencies[order]
+        latencies = self.latencies()[succeeded][order]
         successful = np.searchsorted(ends[order], self.seconds, side="right")
         windows = []
         for last in range(len(self.seconds)):

@@ -28,7 +28,15 @@ from agentscaler_cli.simulate.engine.scrape import View, histogram_quantile
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.world import Orders
 from agentscaler_cli.simulate.product import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
-from benchmarks.control.objectives.agents import BUCKETS, ERROR_RATIO, MAX_REPLICAS, MEMORY_RATIO, QUANTILE, PlainAgent
+from benchmarks.control.objectives.agents import (
+    BUCKETS,
+    ERROR_RATIO,
+    FIRST_TOKEN_SECONDS,
+    MAX_REPLICAS,
+    MEMORY_RATIO,
+    QUANTILE,
+    PlainAgent,
+)
 from benchmarks.control.objectives.series import PodSeries
 from benchmarks.control.scenarios import LIMIT_MB
 
@@ -68,7 +76,20 @@ def rows_of(view: View | PodSeries, agent: PlainAgent) -> dict[str, float]:
             window_row("latencyCount", WINDOW_SECONDS): (rate("requests") - rate("errors")) * WINDOW_SECONDS,
             window_row("latencySum", WINDOW_SECONDS): rate("latency_sum") * WINDOW_SECONDS,
         }
+        if agent.times_first_token and isinstance(view, View):
+            rows |= _first_token_rows(view, BUCKETS[agent.buckets])
     return rows
+
+
+def _first_token_rows(view: View, bounds: tuple[float, ...]) -> dict[str, float]:
+    """Return the latency rows of a histogram of first tokens. The agent records each one when its run ends."""
+    seconds = view.waits(WINDOW_SECONDS) + FIRST_TOKEN_SECONDS
+    counts = np.bincount(np.searchsorted(bounds, seconds), minlength=len(bounds) + 1).astype(np.float64)
+    return {
+        LATENCY_ROW: histogram_quantile(QUANTILE, counts, bounds),
+        window_row("latencyCount", WINDOW_SECONDS): len(seconds),
+        window_row("latencySum", WINDOW_SECONDS): float(seconds.sum()),
+    }
 
 
 def _pod_rows(series: PodSeries) -> dict[str, float]:

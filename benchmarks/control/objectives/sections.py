@@ -7,7 +7,13 @@ from dataclasses import dataclass
 from itertools import islice
 
 from benchmarks.control.objectives import arms, days, scale_in
-from benchmarks.control.objectives.agents import FIRST_HIDDEN, NEVER_CURABLE, PlainAgent, plain_agent
+from benchmarks.control.objectives.agents import (
+    FIRST_HIDDEN,
+    NEVER_CURABLE,
+    PlainAgent,
+    plain_agent,
+    with_first_token_objective,
+)
 
 Outcome = arms.Comparison | scale_in.ScaleIn | days.Varying | days.Incident
 """The results of one agent. Each has the `agent`, the operator's figures as `ours`, and one line as its text."""
@@ -54,4 +60,5 @@ SCALE_IN = Section("scale-in", 50, 50, scale_in.with_spare_pods, scale_in.scale_
 VARYING = Section("varying", 20, 10, _if_curable(days.with_varying_load), days.varying)
 SLOWDOWN = Section("slowdown", 20, 10, _if_curable(days.with_slowdown), days.incident)
 OUTAGE = Section("outage", 20, 10, _if_curable(days.with_outage), days.incident)
-SECTIONS = {section.name: section for section in (STEADY, SCALE_IN, VARYING, SLOWDOWN, OUTAGE)}
+FIRST_TOKEN = Section("first-token", 20, 0, with_first_token_objective, arms.compare)
+SECTIONS = {section.name: section for section in (STEADY, SCALE_IN, VARYING, SLOWDOWN, OUTAGE, FIRST_TOKEN)}

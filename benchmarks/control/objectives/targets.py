@@ -11,11 +11,11 @@ from benchmarks.control.bars import Line
 from benchmarks.control.cells import PRODUCT
 from benchmarks.control.objectives import report
 from benchmarks.control.objectives.agents import PlainAgent
-from benchmarks.control.objectives.arms import Comparison
+from benchmarks.control.objectives.arms import HPA, Comparison
 from benchmarks.control.objectives.days import Incident, Varying
 from benchmarks.control.objectives.report import MEETING_PERCENT
 from benchmarks.control.objectives.scale_in import HARMFUL_RATIO, ScaleIn
-from benchmarks.control.objectives.sections import OUTAGE, SCALE_IN, SLOWDOWN, STEADY, VARYING, Outcome
+from benchmarks.control.objectives.sections import FIRST_TOKEN, OUTAGE, SCALE_IN, SLOWDOWN, STEADY, VARYING, Outcome
 from benchmarks.control.table import table_row
 
 T = TypeVar("T", bound=Outcome)
@@ -82,6 +82,7 @@ def findings(found: Mapping[str, Sequence[Outcome]]) -> list[Finding]:
         _incident("a slowdown", of(SLOWDOWN.name, Incident)),
         _incident("an outage", of(OUTAGE.name, Incident)),
         _varying([each for each in of(VARYING.name, Varying) if each.hpa]),
+        _first_token([each for each in of(FIRST_TOKEN.name, Comparison) if not each.incurable]),
         Finding(report.markdown(visible), report.judge(visible)) if visible else None,
     ]
     return [part for part in parts if part is not None]
@@ -148,6 +149,25 @@ def _curable(found: list[Comparison]) -> Finding | None:
     text = f"Curable agents, including hidden waits: at least {MEETING_PERCENT} % meet their objectives"
     is_met = _percent(meeting(found), len(found)) >= MEETING_PERCENT
     return Finding(f"{head}\n\n{table}", [Line(text, share(found), met=is_met)])
+
+
+def _first_token(found: list[Comparison]) -> Finding | None:
+    if not found:
+        return None
+    meeting = {arm: sum(not each.missed(arm) for each in found) for arm in (PRODUCT, HPA)}
+    rows = [
+        [arm, f"{count} of {len(found)}", f"{geometric_mean(each.arms[arm].pods_ratio for each in found):.2f}"]
+        for arm, count in meeting.items()
+    ]
+    table = "\n".join(map(table_row, [["autoscaler", "meet their objectives", "pods"], ["---"] * 3, *rows]))
+    head = (
+        "## An objective for the first token\n\n"
+        "The agents have a pool, and a run sends its first token soon after it gets a place there.\n"
+        "Pods are relative to the smallest count that meets the objectives."
+    )
+    text = f"First token: at least {MEETING_PERCENT} % of the curable agents meet their objectives"
+    is_met = _percent(meeting[PRODUCT], len(found)) >= MEETING_PERCENT
+    return Finding(f"{head}\n\n{table}", [Line(text, f"{meeting[PRODUCT]} of {len(found)}", met=is_met)])
 
 
 def _status(found: list[Outcome]) -> Finding | None:

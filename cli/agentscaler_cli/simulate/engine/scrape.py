@@ -132,6 +132,12 @@ class View:
             return None
         return float(row[_GAUGE[name]])
 
+    def waits(self, window_seconds: float) -> Floats:
+        """Return by how many seconds each run that succeeded in the window exceeded its own duration."""
+        ended_at = self._s.arrival + self._s.latency
+        is_in_window = (ended_at > self.observed_at - window_seconds) & (ended_at <= self.observed_at)
+        return np.asarray(self._s.latency[is_in_window] - self._s.service[is_in_window])
+
     def mean(self, name: str, window_seconds: float) -> float | None:
         """Return the mean of the samples in the window, like `avg_over_time`."""
         first = self._first(window_seconds)
