@@ -16,8 +16,9 @@ from agentscaler_cli.simulate.engine.targets import SCRAPE_TIMEOUT_SECONDS
 from agentscaler_cli.simulate.run import play, prepare
 from benchmarks.control import __main__ as control
 from benchmarks.control.cells import PRODUCT
-from benchmarks.control.objectives import report
-from benchmarks.control.objectives.agents import MAX_REPLICAS, PlainAgent, PlainKind, plain_agent
+from benchmarks.control.objectives import report, rules
+from benchmarks.control.objectives.ablations import RULES
+from benchmarks.control.objectives.agents import FIRST_TOKEN_SECONDS, MAX_REPLICAS, PlainAgent, PlainKind, plain_agent
 from benchmarks.control.objectives.arms import HPA, Comparison, Figures, Result, compare, fixed, measure, smallest_count
 from benchmarks.control.objectives.clients import WINDOW_PASSES, ClientTimeline, Ended, clear_misses
 from benchmarks.control.objectives.days import Incident, Varying
@@ -26,6 +27,7 @@ from benchmarks.control.objectives.scalers import PlainOperator
 from benchmarks.control.objectives.sections import OUTAGE, SCALE_IN, STEADY, VARYING, Outcome, Section
 from benchmarks.control.objectives.series import increase
 from benchmarks.control.objectives.targets import findings
+from benchmarks.control.overrides import patches
 from benchmarks.control.population import TUNING_SEEDS
 from benchmarks.control.profiles import Profile, steady
 
@@ -283,3 +285,30 @@ def test_the_command_writes_a_report_only_with_all_sections(
     targets = (tmp_path / "objectives.md").read_text().partition("## Targets")[2]
     for target in ("Spare pods", "including hidden waits", "Clear misses", "a slowdown", "an outage", "Varying load"):
         assert target in targets
+    assert "First token" in targets
+
+
+def test_an_objective_for_the_first_token_sees_the_wait_and_not_the_run() -> None:
+    roomy, full = (replace(small(pool_size=places), times_first_token=True, latency_seconds=3) for places in (50, 4))
+    assert fixed(roomy, 1).p95_seconds == pytest.approx(FIRST_TOKEN_SECONDS, abs=0.1)
+    assert fixed(full, 1).missed(full) == ("latency",)
+    seen = observed(roomy)
+    assert seen.value(S.LATENCY) < 1
+    assert seen.value(S.SERVICE_TIME) == pytest.approx(12, rel=0.1)
+
+
+def test_every_rule_names_a_function_of_the_core() -> None:
+    for name, rule in RULES.items():
+        assert patches(dict([rule])), name
+
+
+@pytest.mark.full
+def test_only_a_rule_that_acts_on_an_agent_gets_a_result() -> None:
+    agent = small().starting_with(8)
+    agent = replace(agent, load=replace(agent.load, points=steady(0.25, 900)))
+    agent = replace(agent, variant=replace(agent.variant, warm_up_seconds=300))
+    steps, kills = "scale-in by small steps", "more pods after OOM kills"
+    found = rules.changes_of(agent, {name: RULES[name] for name in (steps, kills)})
+    assert list(found) == [steps]
+    assert found[steps].without_rule.pods < found[steps].with_rule.pods
+    assert f"| {steps} | 1 | +0 / -0 | +0 / -0 | +0 | 0." in rules.table([steps, kills], [found])
