@@ -6,8 +6,9 @@ the operator carries from one decision to the next. `core.learn` updates them at
 
 - `demand`: How much work is there, and where does it wait?
 - `concurrency`: How many runs can one pod serve at full speed?
+- `bottleneck`: Do more pods help if runs are slow and pile up?
 - `own_metrics`: How many runs may a pod get, if it has no gate to measure that?
-- `memory`: How many runs fit into a pod's memory?
+- `memory`: How many runs fit into a pod's memory, and does it leak?
 - `slo`: Which objectives does the service miss?
 - `search`: How much load can a pod serve within them, and do more pods help?
 - `removal`: Which runs would the removal of a pod interrupt?

@@ -22,7 +22,7 @@ from agentscaler.api.conditions import Condition, ConditionType, Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.guards.spec import is_above_assumed_maximum
 from agentscaler.core.constraints.schedules import unknown_zone
-from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.bottleneck import bounds as bottleneck
 from agentscaler.core.estimators.demand import queue, queue_conditions, sleep, sleep_conditions
 from agentscaler.core.estimators.memory.fit import is_memory_fixed, is_sized_above_objective
 from agentscaler.core.estimators.startup import blocking_pod

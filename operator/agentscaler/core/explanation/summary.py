@@ -18,7 +18,7 @@ Terms:
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.bottleneck import bounds as bottleneck
 from agentscaler.core.estimators.slo import misses
 from agentscaler.core.explanation.conditions import wakes_on_demand
 from agentscaler.core.model.context import DecisionContext

@@ -2,7 +2,7 @@
 
 Up to some number of runs, the *concurrency ceiling*, a pod serves each at full speed. Above it, runs only get slower.
 For example, runs take 10 s in a pod with 2 or 4 runs, and 20 s in a pod with 8, so the ceiling is 4.
-`estimators.concurrency.curve` finds the ceiling, and keeps its evidence in these values.
+`estimators.concurrency.run_times.curve` finds the ceiling, and keeps its evidence in these values.
 
 Terms:
 

@@ -3,7 +3,7 @@
 A *leak* is memory that grows with a pod's age instead of its load. Memory also rises and falls with runs and garbage
 collection, so a leak shows best in the *floor*: the lowest memory in each *window* of a few minutes. Whenever the floor
 has risen by a fixed share of the memory limit, the operator records it as a *step*. The steps form the *climb*, which
-`estimators.memory.leak_detection` checks for steady growth. `sizing.replacement` then replaces the pods.
+`estimators.memory.leak.detection` checks for steady growth. `sizing.replacement` then replaces the pods.
 
 For example, the memory of one pod swings between 300 and 450 MiB, later between 350 and 500, and later between 400 and
 550. Its floors of 300, 350 and 400 MiB show the growth that the swings hide.
@@ -127,5 +127,5 @@ class PodMemory:
     held_bytes: float | None = None
     """The lowest memory of the agent container during the last minute; None if it is unknown."""
     earlier_bytes: float | None = None
-    """The same value at the earlier time that `estimators.memory.leak.lookback_seconds` gives; None if it is
+    """The same value at the earlier time that `estimators.memory.leak.deadline.lookback_seconds` gives; None if it is
     unknown."""

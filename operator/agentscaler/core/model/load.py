@@ -75,7 +75,7 @@ class Backlog:
 
     More pods do not help if all pods share the bottleneck, such as a database. The operator therefore adds pods, and
     checks whether the *goodput*, the number of successful runs per second, rises. It may also set a *limit* on the
-    concurrent runs of all pods together, to relieve that bottleneck. See `estimators.concurrency.bottleneck`.
+    concurrent runs of all pods together, to relieve that bottleneck. See `estimators.bottleneck`.
     """
 
     at: float

@@ -2,7 +2,7 @@
 
 A run that makes progress keeps calls to its model provider open. A run that waits for a thread or the CPU keeps none.
 The open calls of a pod therefore rise with its runs up to its concurrency ceiling, and then stay flat. That bend is the
-*knee*. `estimators.concurrency.knee` finds it.
+*knee*. `estimators.concurrency.open_calls.knee` finds it.
 
 The *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower. For example, a pod has
 2.9 calls open with 3 runs, 5.8 with 6 runs, and still 5.8 with 12 runs. Its knee, and so its ceiling, is at 6 runs.

@@ -28,7 +28,7 @@ from agentscaler.core.estimators.concurrency.capacity import (
     trusted_runs,
     trusted_runs_with_source,
 )
-from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.estimators.concurrency.run_times.proof import is_doubtful
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Work

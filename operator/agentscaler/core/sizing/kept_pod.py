@@ -17,7 +17,7 @@ returns to 3 and that pod goes.
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.memory.leak_kept_pod import seconds_to_keep, should_keep_pod
+from agentscaler.core.estimators.memory.leak.kept_pod import seconds_to_keep, should_keep_pod
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Leak, Replacement
 from agentscaler.core.model.values import replace

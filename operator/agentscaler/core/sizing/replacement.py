@@ -21,7 +21,7 @@ and the decision names the old pod as the one to remove.
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.memory.leak import lookback_seconds
+from agentscaler.core.estimators.memory.leak.deadline import lookback_seconds
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.policy import Mode, Policy

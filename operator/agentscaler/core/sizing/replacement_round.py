@@ -23,7 +23,7 @@ from math import ceil
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.memory.leak import is_near_ceiling, lookback_seconds, rounds_left
+from agentscaler.core.estimators.memory.leak.deadline import is_near_ceiling, lookback_seconds, rounds_left
 from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.leak import Leak, PodMemory, Replacement

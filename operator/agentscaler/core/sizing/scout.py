@@ -23,8 +23,8 @@ from agentscaler.core.estimators.concurrency.capacity import (
     is_paused,
     trusted_runs,
 )
-from agentscaler.core.estimators.concurrency.cohorts import applied_horizon
-from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.estimators.concurrency.run_times.cohorts import applied_horizon
+from agentscaler.core.estimators.concurrency.run_times.proof import is_doubtful
 from agentscaler.core.estimators.memory.outliers import fit_with_outlier
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext

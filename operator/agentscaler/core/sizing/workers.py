@@ -21,9 +21,9 @@ from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.concurrency.capacity import ceiling, max_workers_while_scaling, worker_cap
-from agentscaler.core.estimators.concurrency.proof import is_doubtful
+from agentscaler.core.estimators.concurrency.run_times.proof import is_doubtful
 from agentscaler.core.estimators.memory.fit import fit
-from agentscaler.core.estimators.memory.leak_recovery import restorable_workers
+from agentscaler.core.estimators.memory.leak.recovery import restorable_workers
 from agentscaler.core.estimators.slo.error_budget import budget_burns
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Work

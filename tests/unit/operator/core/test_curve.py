@@ -6,7 +6,7 @@ from math import exp, inf, log
 
 import pytest
 
-from agentscaler.core.estimators.concurrency import curve, proof, proof_evidence
+from agentscaler.core.estimators.concurrency.run_times import curve, proof, proof_evidence
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.state import ControllerState

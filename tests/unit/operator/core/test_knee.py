@@ -6,8 +6,8 @@ from math import inf
 
 import pytest
 
-from agentscaler.core.estimators.concurrency import knee
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, trusted_runs_with_source
+from agentscaler.core.estimators.concurrency.open_calls import knee
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import CallLevel, Knee

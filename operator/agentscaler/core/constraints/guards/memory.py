@@ -22,8 +22,8 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.fit import fit, is_memory_fixed
-from agentscaler.core.estimators.memory.leak_kept_pod import fit_of_kept_pod
-from agentscaler.core.estimators.memory.leak_recovery import restorable_workers
+from agentscaler.core.estimators.memory.leak.kept_pod import fit_of_kept_pod
+from agentscaler.core.estimators.memory.leak.recovery import restorable_workers
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode

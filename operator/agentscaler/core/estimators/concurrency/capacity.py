@@ -28,7 +28,7 @@ from enum import StrEnum
 from math import ceil, inf
 from typing import NamedTuple
 
-from agentscaler.core.estimators.concurrency import curve, proof
+from agentscaler.core.estimators.concurrency.run_times import curve, proof
 from agentscaler.core.estimators.concurrency.utilization import TARGET_UTILIZATION
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS

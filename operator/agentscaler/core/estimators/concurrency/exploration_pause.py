@@ -15,8 +15,8 @@ next pauses last 12 and 36 minutes, and so on up to 6 hours.
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.concurrency import cohorts
 from agentscaler.core.estimators.concurrency.capacity import is_paused
+from agentscaler.core.estimators.concurrency.run_times import cohorts
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName

@@ -4,7 +4,7 @@ A pod's *capacity* is the number of runs that it serves at once at full speed. I
 which it only gets slower. Before each decision, `learn_capacity` gives the new metrics to the modules that judge them:
 
 1. `versions` discards what was learned about an earlier version of the pods.
-2. `run_times` checks whether runs take longer in fuller pods.
+2. `run_time_learning` checks whether runs take longer in fuller pods.
 3. `knee` checks whether fuller pods still open more calls to their model provider.
 4. `exploration_pause` stops pods from trying a higher concurrency if unusually many runs fail.
 5. `fullness` looks at refused runs, CPU use and slow readiness probes.
@@ -20,16 +20,11 @@ runs, the runs wait for something that all pods share. The ceiling is dropped.
 from __future__ import annotations
 
 from agentscaler.core.estimators import provider
-from agentscaler.core.estimators.concurrency import (
-    curve,
-    exploration_pause,
-    fullness,
-    knee,
-    run_times,
-    versions,
-)
+from agentscaler.core.estimators.concurrency import exploration_pause, fullness, run_time_learning, versions
 from agentscaler.core.estimators.concurrency.capacity import is_paused, trusted_runs
-from agentscaler.core.estimators.concurrency.horizon import choose_horizon
+from agentscaler.core.estimators.concurrency.open_calls import knee
+from agentscaler.core.estimators.concurrency.run_times import curve
+from agentscaler.core.estimators.concurrency.run_times.horizon import choose_horizon
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
@@ -44,7 +39,7 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
     if not has_seen_load:
         capacity = versions.with_first_observation(ctx, capacity)
 
-    capacity = run_times.learn_from_cohort(ctx, capacity)
+    capacity = run_time_learning.learn_from_cohort(ctx, capacity)
     capacity = _with_horizon(ctx, capacity)
     capacity = _with_open_calls(ctx, capacity)
     if exploration_pause.runs_fail_unusually(ctx) and not is_paused(capacity, ctx.now):

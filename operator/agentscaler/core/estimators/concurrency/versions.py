@@ -21,8 +21,8 @@ Example: a concurrency of 24 is proven, and the user releases a new image. The p
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.concurrency import cohorts
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, EXPLORATION_STEP
+from agentscaler.core.estimators.concurrency.run_times import cohorts
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.curve import Curve

@@ -19,11 +19,5 @@ What fits into a pod:
 - `nesting` gives the runs that a gate may start above its workers, when all its runs wait for other runs.
 - `usage` records the highest memory and CPU use, from which the command line recommends a pod size.
 
-Leaks. Start with `leak_detection`:
-
-- `climb` records how memory has risen. `leak_evidence` finds a leak in that, with the checks of `leak_shape`.
-- `leak_detection` reports a leak until it is disproved. `ceiling` recognizes one that ends at a heap limit.
-- `leak` says how soon a leaking pod has to be replaced.
-- `leak_kept_pod` lets one pod stay for longer, to show whether its growth ends.
-- `leak_recovery` returns the workers that a leak has cost.
+The package `leak` finds memory that grows without end, and says how soon a pod has to be replaced.
 """

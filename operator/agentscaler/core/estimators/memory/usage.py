@@ -10,7 +10,7 @@ records four things:
 - Whether memory is still growing, because a size that covers today's peak would then be too small. Fast growth shows in
   the peak. Slow growth shows in the *floor*, the lowest memory of the largest pod within 20 minutes.
 - The *plateau*: the memory at which growth that looked like a leak has stopped, as when a cache is full.
-  `leak_detection` reads it, so that it does not report the same growth in the next pod.
+  `leak.detection` reads it, so that it does not report the same growth in the next pod.
 
 Invariant: the evidence belongs to one image. A new image starts without any, and the pods of the old image add none.
 
@@ -23,7 +23,7 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import pairwise
 
-from agentscaler.core.estimators.memory.leak_detection import plateau_bytes
+from agentscaler.core.estimators.memory.leak.detection import plateau_bytes
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.usage import Usage

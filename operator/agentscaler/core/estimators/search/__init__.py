@@ -32,6 +32,6 @@ Modules, in reading order:
 - `periods` raises the good load and the limit after a calm period.
 - `pauses` spaces out repeated tests.
 
-If runs pile up because they have become slow, `concurrency.bottleneck` tests the pods instead. That test can refuse
+If runs pile up because they have become slow, `estimators.bottleneck` tests the pods instead. That test can refuse
 pods that the load asks for, whereas the search can only add pods to those.
 """

@@ -14,7 +14,7 @@ have ended at 12:02, and have left the metrics window at 12:04. The search count
 from __future__ import annotations
 
 from agentscaler.core.estimators import provider, scrapes
-from agentscaler.core.estimators.concurrency import bottleneck
+from agentscaler.core.estimators.bottleneck import bounds as bottleneck
 from agentscaler.core.estimators.search import episodes, evidence, periods
 from agentscaler.core.estimators.search.harm import find_harm
 from agentscaler.core.estimators.slo.means import run_rate, run_seconds

@@ -44,7 +44,7 @@ def count_ended(ctx: DecisionContext) -> Ended:
     """Add the runs that have ended since the last decision to the counts, and let the earlier ones decay.
 
     The counts shrink by a factor of e per hour (`LONG_TERM_SECONDS`), so at a steady rate they equal one hour's runs.
-    The result also carries a run time for `concurrency.bottleneck`, which has nothing to do with errors.
+    The result also carries a run time for `estimators.bottleneck`, which has nothing to do with errors.
     """
     previous = ctx.state.ended
     # `ctx.passes` is 1, except for an unused service, for which one update covers several skipped decisions.
@@ -62,7 +62,7 @@ def count_ended(ctx: DecisionContext) -> Ended:
 def _run_time_before_bottleneck(ctx: DecisionContext) -> Sample | None:
     """Return the mean run time from before a shared bottleneck, or None if there has been no recent bottleneck.
 
-    A *shared bottleneck* is something that all pods wait for, such as a database. `concurrency.bottleneck` recognizes
+    A *shared bottleneck* is something that all pods wait for, such as a database. `estimators.bottleneck` recognizes
     one by runs that are slower than their ten-minute mean. But the slow runs raise that mean, so a bottleneck that
     returns soon would go unnoticed. The earlier mean is therefore kept until 15 minutes (`RECENT_SECONDS`) after the
     bottleneck.

@@ -1,6 +1,6 @@
 """How has the largest pod reached its current memory?
 
-A leak shows in the history of a pod's memory. This module keeps that history in a compact form, and `leak_detection`
+A leak shows in the history of a pod's memory. This module keeps that history in a compact form, and `detection`
 judges it.
 
 Time is divided into *windows*, of 2 minutes by default. The lowest memory during a window is its *floor*. The floor

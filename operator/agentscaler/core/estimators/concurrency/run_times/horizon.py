@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from math import ceil, inf
 
-from agentscaler.core.estimators.concurrency.cohorts import applied_horizon
+from agentscaler.core.estimators.concurrency.run_times.cohorts import applied_horizon
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName

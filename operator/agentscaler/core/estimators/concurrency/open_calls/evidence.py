@@ -5,7 +5,7 @@ upper bound (1, 2, 3, 4, 5, 6, 8, 10 and so on). Each level has two sums: the se
 level, and the seconds for which calls were open there. Their ratio is the calls per run.
 
 This module adds the new counts of each *pass*, which is one decision of the operator, every 15 s by default. It also
-measures how noisy those counts are, so that `knee_fit` knows how far to trust them.
+measures how noisy those counts are, so that `fit` knows how far to trust them.
 
 Invariant: all evidence fades, so that the sums follow an agent that changes.
 

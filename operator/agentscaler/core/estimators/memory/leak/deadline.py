@@ -1,6 +1,6 @@
 """How soon does a leaking pod have to be replaced?
 
-The operator can replace a pod that leaks memory before it is OOMKilled. `leak_detection` finds the leak, and
+The operator can replace a pod that leaks memory before it is OOMKilled. `detection` finds the leak, and
 `sizing.replacement` replaces the pods. This module gives the deadline. Time is counted in *rounds*. One round is one
 replacement: a new pod starts, reports its first metrics, and the old pod drains.
 
@@ -23,8 +23,8 @@ from __future__ import annotations
 
 from math import inf
 
-from agentscaler.core.estimators.memory.climb import usable_bytes
 from agentscaler.core.estimators.memory.footprint import cache_bytes
+from agentscaler.core.estimators.memory.leak.climb import usable_bytes
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName

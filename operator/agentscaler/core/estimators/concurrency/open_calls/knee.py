@@ -8,7 +8,7 @@ capacity, and are flat above it. That bend is the *knee*, and the number of runs
 
     open calls = calls per run * min(runs in the pod, capacity)
 
-`knee_evidence` collects the measurements, and `knee_fit` tries each possible capacity in that formula. This module
+`evidence` collects the measurements, and `fit` tries each possible capacity in that formula. This module
 decides whether the best fit is good enough to be a ceiling.
 
 No run has to end for this evidence, so it arrives within minutes. A slow provider raises the open calls instead of
@@ -31,8 +31,8 @@ pod would be planned for 1.25 * 5 runs, rounded down to 6.
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.concurrency.knee_evidence import TYPICAL_RUNS, updated_levels, with_updated_noise
-from agentscaler.core.estimators.concurrency.knee_fit import misfits_by_capacity
+from agentscaler.core.estimators.concurrency.open_calls.evidence import TYPICAL_RUNS, updated_levels, with_updated_noise
+from agentscaler.core.estimators.concurrency.open_calls.fit import misfits_by_capacity
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.values import replace
 

@@ -5,12 +5,12 @@ follows a leak through its life:
 
 1. `climb` records the memory of the largest pod. It notes a *step* whenever the pod's *floor*, its lowest memory in a
    *window* of about 2 minutes, has risen by 2.5 % of the limit.
-2. `leak_evidence` finds a leak in steps that rise steadily toward the limit.
+2. `evidence` finds a leak in steps that rise steadily toward the limit.
 3. The leak stays known while the pods are replaced. It is *proven* once the operator takes its growth never to end
    (see `sizing.kept_pod`).
 4. Memory that stops growing disproves the leak. The memory at which it stopped is the *plateau*, and growth up to there
    is not suspected again. The exception is a pod whose runs then fail, which has probably reached a heap limit (see
-   `ceiling`).
+   `heap_limit`).
 
 `usable` is the memory that a leak can fill: the container's limit, less the cache that cannot be freed.
 
@@ -23,10 +23,10 @@ reported with about 4 hours left, which the condition rounds up to 6.
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.memory.ceiling import with_memory_ceiling
-from agentscaler.core.estimators.memory.climb import STEP_SHARE, usable_bytes
-from agentscaler.core.estimators.memory.leak import lookback_seconds, rounds_left
-from agentscaler.core.estimators.memory.leak_evidence import leak_of_hidden_pod, leak_of_largest_pod
+from agentscaler.core.estimators.memory.leak.climb import STEP_SHARE, usable_bytes
+from agentscaler.core.estimators.memory.leak.deadline import lookback_seconds, rounds_left
+from agentscaler.core.estimators.memory.leak.evidence import leak_of_hidden_pod, leak_of_largest_pod
+from agentscaler.core.estimators.memory.leak.heap_limit import with_memory_ceiling
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.observation import SignalName

@@ -19,7 +19,7 @@ from __future__ import annotations
 from math import log
 from typing import NamedTuple
 
-from agentscaler.core.estimators.concurrency.knee_evidence import TYPICAL_RUNS
+from agentscaler.core.estimators.concurrency.open_calls.evidence import TYPICAL_RUNS
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.open_calls import Knee
 

@@ -1,14 +1,14 @@
 """Does the history of a pod's memory show a leak?
 
 Growth counts as a leak if it is high enough, long enough and steady. The evidence is mainly a distance in memory, so
-the same rule finds a leak of minutes and one of weeks. `leak_detection` remembers what this module finds.
+the same rule finds a leak of minutes and one of weeks. `detection` remembers what this module finds.
 
 Terms:
 
 - A *window* is 2 minutes by default. Its *floor* (`held_bytes`) is a pod's lowest memory in that time, and its *peak*
   is the highest.
 - A *step* is a floor that is 2.5 % of the limit above the previous step. The *climb* is the sequence of steps. The
-  module `climb` records it, and `leak_shape` checks that it is steady.
+  module `climb` records it, and `shape` checks that it is steady.
 - The *usable memory*, `usable` in the code, is the container's limit less the cache that cannot be freed.
 - The *plateau* is the memory at which earlier growth that looked like a leak has stopped, as when a cache is full.
 
@@ -20,9 +20,9 @@ about three hours it has reached 60 % of the limit, and the last 250 MiB of its 
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.memory.climb import STEP_SHARE, SUSPECT_SHARE
-from agentscaler.core.estimators.memory.leak import PEAK_SHARE
-from agentscaler.core.estimators.memory.leak_shape import looks_like_leak
+from agentscaler.core.estimators.memory.leak.climb import STEP_SHARE, SUSPECT_SHARE
+from agentscaler.core.estimators.memory.leak.deadline import PEAK_SHARE
+from agentscaler.core.estimators.memory.leak.shape import looks_like_leak
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Floor, Leak
 from agentscaler.core.model.values import replace

@@ -18,14 +18,14 @@ from __future__ import annotations
 from math import sqrt
 
 from agentscaler.core.estimators import provider
-from agentscaler.core.estimators.concurrency.capacity import suspected_ceilings
-from agentscaler.core.estimators.concurrency.throughput import (
+from agentscaler.core.estimators.bottleneck.throughput import (
     FAILING_SHARE,
     arrival_rate,
     own_ceiling,
     runs_time_out,
     usual_run_seconds,
 )
+from agentscaler.core.estimators.concurrency.capacity import suspected_ceilings
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.observation import NOISE_SIGMAS

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from statistics import fmean
 
-from agentscaler.core.estimators.concurrency.throughput import (
+from agentscaler.core.estimators.bottleneck.throughput import (
     SLOW_EFFECT_SECONDS,
     TESTABLE_GROWTH,
     THROUGHPUT_CHANGE,
@@ -41,7 +41,7 @@ from agentscaler.core.model.values import replace
 
 HEADROOM = 1.25
 """The limit is this multiple of the runs that make progress, so that the throughput can rise as the bottleneck eases.
-`bottleneck` leaves the same margin in the workers and the queues."""
+`bounds` leaves the same margin in the workers and the queues."""
 HOPELESS_SHARE = 1 / 3
 """If this share of the runs fails in addition to the usual errors, a limit risks little and needs no other evidence."""
 MAX_COLLAPSE = 4.0
@@ -193,7 +193,7 @@ def _limit_has_failed(ctx: DecisionContext, backlog: Backlog, goodput: float) ->
 
 
 def without_limit(ctx: DecisionContext, backlog: Backlog) -> Backlog:
-    """End the limit. The record keeps the workers from before the limit, so that `bottleneck` can restore them."""
+    """End the limit. The record keeps the workers from before the limit, so that `bounds` can restore them."""
     return replace(backlog, at=ctx.now, is_shared=False, limit=0.0, usual_goodput=0.0)
 
 

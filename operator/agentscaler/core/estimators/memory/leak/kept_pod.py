@@ -23,15 +23,15 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.core.estimators.memory.climb import STEP_SHARE, usable_bytes
-from agentscaler.core.estimators.memory.leak import (
+from agentscaler.core.estimators.memory.leak.climb import STEP_SHARE, usable_bytes
+from agentscaler.core.estimators.memory.leak.deadline import (
     PEAK_SHARE,
     REPLACE_SHARE,
     bytes_until,
     max_bytes_below_ceiling,
     round_seconds,
 )
-from agentscaler.core.estimators.memory.leak_recovery import initial_workers
+from agentscaler.core.estimators.memory.leak.recovery import initial_workers
 from agentscaler.core.estimators.memory.response import run_bytes_despite_leak
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Leak

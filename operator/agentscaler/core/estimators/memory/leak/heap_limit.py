@@ -1,6 +1,6 @@
 """Has a leak ended at a heap limit, instead of having stopped?
 
-When the memory of a pod stops growing, `leak_detection` usually concludes that there was no leak. It then records that
+When the memory of a pod stops growing, `detection` usually concludes that there was no leak. It then records that
 memory as the *plateau*. This module recognizes the exception.
 
 A runtime with a heap limit of its own, such as .NET or the JVM, is never OOMKilled. Its memory stops growing below the
@@ -22,9 +22,9 @@ before they reach 90 % of that, or 675 MiB.
 from __future__ import annotations
 
 from agentscaler.core.estimators import provider
-from agentscaler.core.estimators.memory.climb import STEP_SHARE, SUSPECT_SHARE
-from agentscaler.core.estimators.memory.leak import NEAR_CEILING_SHARE
-from agentscaler.core.estimators.memory.leak_evidence import MIN_WINDOWS, RISE_SHARE, is_next_step_overdue
+from agentscaler.core.estimators.memory.leak.climb import STEP_SHARE, SUSPECT_SHARE
+from agentscaler.core.estimators.memory.leak.deadline import NEAR_CEILING_SHARE
+from agentscaler.core.estimators.memory.leak.evidence import MIN_WINDOWS, RISE_SHARE, is_next_step_overdue
 from agentscaler.core.estimators.slo.misses import missed
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Floor, Leak

@@ -1,6 +1,6 @@
 """Does a climb of memory have the shape of a leak?
 
-The operator can replace pods that leak, so it must not mistake harmless growth for a leak. `leak_detection` passes the
+The operator can replace pods that leak, so it must not mistake harmless growth for a leak. `detection` passes the
 history of a pod's memory to this module.
 
 A leak rises at a steady pace, whatever the load does. Each kind of harmless growth fails one check:

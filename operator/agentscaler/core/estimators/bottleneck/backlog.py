@@ -15,7 +15,7 @@ more runs even lower the goodput, `total_limit` sets a *limit* on the runs of al
     LIMITING     -> RESTORING    The limit is needless, harmful, or has not helped for a long time.
     RESTORING    -> ADDING_PODS  The earlier workers have returned.
 
-This module only tracks the phase. `bottleneck` turns it into bounds for the replicas and the workers.
+This module only tracks the phase. `bounds` turns it into bounds for the replicas and the workers.
 
 Most functions choose between two records. `old` has the stored measurement, so returning it means "keep waiting".
 `measured` has a new one, so returning it allows a step from the current pods. In both, `at` is the time at which the
@@ -33,8 +33,8 @@ from enum import Enum, auto
 from math import sqrt
 from statistics import fmean
 
-from agentscaler.core.estimators.concurrency import backlog_signs, curve, total_limit
-from agentscaler.core.estimators.concurrency.throughput import (
+from agentscaler.core.estimators.bottleneck import backlog_signs, total_limit
+from agentscaler.core.estimators.bottleneck.throughput import (
     SLOW_EFFECT_SECONDS,
     TESTABLE_GROWTH,
     THROUGHPUT_CHANGE,
@@ -47,6 +47,7 @@ from agentscaler.core.estimators.concurrency.throughput import (
     own_ceiling,
     runs_time_out,
 )
+from agentscaler.core.estimators.concurrency.run_times import curve
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.observation import SignalName

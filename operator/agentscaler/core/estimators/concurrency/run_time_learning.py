@@ -20,13 +20,8 @@ from __future__ import annotations
 from itertools import repeat
 from typing import NamedTuple
 
-from agentscaler.core.estimators.concurrency import (
-    cohorts,
-    curve,
-    exploration_pause,
-    proof,
-    proof_evidence,
-)
+from agentscaler.core.estimators.concurrency import exploration_pause
+from agentscaler.core.estimators.concurrency.run_times import cohorts, curve, proof, proof_evidence
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext

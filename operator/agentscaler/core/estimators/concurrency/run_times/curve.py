@@ -1,8 +1,8 @@
 """Do run times show a concurrency ceiling, and where is it?
 
 A pod's *ceiling* is the number of concurrent runs above which runs wait for each other, for example for one of 4
-threads. The operator plans a pod for no more runs than that. `run_times` passes new run times to `update`, and reads
-the result with `ceiling`.
+threads. The operator plans a pod for no more runs than that. `run_time_learning` passes new run times to `update`, and
+reads the result with `ceiling`.
 
 The *curve* is the duration of a run as a function of the concurrency in its pod. It is flat up to the ceiling, and then
 grows in proportion:
@@ -32,7 +32,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from agentscaler.core.estimators.concurrency.curve_fit import fit_all_candidates
+from agentscaler.core.estimators.concurrency.run_times.curve_fit import fit_all_candidates
 from agentscaler.core.model.cohort import LEVELS, Cohort
 from agentscaler.core.model.curve import Curve, Point
 

@@ -27,10 +27,10 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.core.estimators.concurrency.backlog import Phase, phase_of
+from agentscaler.core.estimators.bottleneck.backlog import Phase, phase_of
+from agentscaler.core.estimators.bottleneck.throughput import arrival_rate, own_ceiling, runs_time_out
+from agentscaler.core.estimators.bottleneck.total_limit import HEADROOM
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
-from agentscaler.core.estimators.concurrency.throughput import arrival_rate, own_ceiling, runs_time_out
-from agentscaler.core.estimators.concurrency.total_limit import HEADROOM
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE

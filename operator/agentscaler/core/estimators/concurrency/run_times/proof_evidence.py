@@ -21,8 +21,8 @@ from __future__ import annotations
 
 from math import log, sqrt
 
-from agentscaler.core.estimators.concurrency.curve import ONE_COHORT, PLAUSIBLE
-from agentscaler.core.estimators.concurrency.curve_fit import candidate_errors
+from agentscaler.core.estimators.concurrency.run_times.curve import ONE_COHORT, PLAUSIBLE
+from agentscaler.core.estimators.concurrency.run_times.curve_fit import candidate_errors
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.observation import NOISE_SIGMAS
 

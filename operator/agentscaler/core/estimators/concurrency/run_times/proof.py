@@ -24,7 +24,7 @@ from __future__ import annotations
 from itertools import pairwise
 from math import exp, inf
 
-from agentscaler.core.estimators.concurrency.curve import PLAUSIBLE, TIED, score_of_no_ceiling
+from agentscaler.core.estimators.concurrency.run_times.curve import PLAUSIBLE, TIED, score_of_no_ceiling
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.curve import Curve
 
@@ -53,8 +53,8 @@ def proven_concurrency(scores: tuple[float, ...], previous: float) -> float:
 def lowest_contradicted_level(scores: tuple[float, ...], curve: Curve) -> float:
     """Return the lowest level at which the scores of both this module and `curve` favor a ceiling, or infinity.
 
-    A level may have been cleared by a few lucky runs. `run_times` therefore lowers the proven concurrency to the
-    result. Both modules have to agree, because a slower provider lowers the scores of this one too.
+    A level may have been cleared by a few lucky runs. `run_time_learning` therefore lowers the proven concurrency to
+    the result. Both modules have to agree, because a slower provider lowers the scores of this one too.
     """
     for level, proof_score, curve_score in zip(LEVELS, scores, curve.scores, strict=False):
         # In `curve`, a higher score speaks for a ceiling. A lead of less than `TIED` does not count.
