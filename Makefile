@@ -143,7 +143,8 @@ clean: ## Remove the virtual environments, build output and caches
 ##@ More tests
 
 search: setup ## Run the property tests of the core with new random examples (EFFORT=20 runs 20 times as many)
-	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses $(CORES) --hypothesis-profile=search tests/property tests/unit/operator/core/test_state.py tests/unit/operator/core/test_external.py tests/unit/operator/core/test_schedules.py
+	EFFORT=$(EFFORT) $(BIN)/python -m pytest --numprocesses $(CORES) --hypothesis-profile=search tests/property \
+	  $(addprefix tests/unit/operator/core/,constraints/test_stateful_pods.py constraints/test_schedules.py estimators/demand/test_external.py)
 
 test-released: setup ## Run the unchanged tests of the last two releases against the Python runtime (needs the Git history)
 	$(BIN)/python -m hack.released_tests

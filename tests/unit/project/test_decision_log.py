@@ -25,7 +25,7 @@ def recording(tmp_path_factory: pytest.TempPathFactory) -> Path:
         "hack.decision_log",
         "record",
         str(directory),
-        "tests/unit/operator/core/test_fallback.py",
+        "tests/unit/operator/core/constraints/test_fallback.py",
     ]
     subprocess.run(command, cwd=ROOT, check=True)
     return directory
@@ -42,7 +42,7 @@ def test_a_changed_sentence_is_shown_with_its_test(
     monkeypatch.setattr(decision_log, "decide", lambda *inputs: replace(decide(*inputs), summary="Reworded."))
     assert decision_log.compare(recording) == 1
     output = capsys.readouterr().out
-    assert output.startswith("Line 1 of the recording differs: tests/unit/operator/core/test_fallback.py::")
+    assert output.startswith("Line 1 of the recording differs: tests/unit/operator/core/constraints/test_fallback.py::")
     assert "record.decision.summary\n" in output
     assert 'current:  "Reworded."' in output
 
