@@ -1,4 +1,4 @@
-"""The commands and their options. The modules next to this one implement them."""
+"""The commands and their options. The package `subcommands` implements them."""
 
 from __future__ import annotations
 
@@ -13,10 +13,6 @@ import typer
 
 from agentscaler import __version__
 from agentscaler.api import crd
-from agentscaler_cli.adoption.adopt import adopt
-from agentscaler_cli.adoption.gate_patch import print_patch
-from agentscaler_cli.adoption.handover import handover
-from agentscaler_cli.adoption.inject import inject
 from agentscaler_cli.common.cluster import CliError, Cluster
 from agentscaler_cli.common.common_options import (
     NOT_YET,
@@ -33,17 +29,21 @@ from agentscaler_cli.common.common_options import (
 from agentscaler_cli.common.formatting import console, only_status
 from agentscaler_cli.common.operator_records import Found, overviews, records
 from agentscaler_cli.common.switches import Command, Group
-from agentscaler_cli.inspection.explain import explained, from_record, from_status
-from agentscaler_cli.inspection.history import history
-from agentscaler_cli.inspection.metrics import as_overrides, metric_lines
-from agentscaler_cli.inspection.objectives import objective_rows, objective_table
-from agentscaler_cli.inspection.pod_size import print_size, size_json, size_of
-from agentscaler_cli.inspection.replay import replay
-from agentscaler_cli.inspection.status import row, signal_table, stalled_lines, table
-from agentscaler_cli.inspection.status_watch import Frame, frame, watch
-from agentscaler_cli.run import LogFormat, run_operator
-from agentscaler_cli.simulation.backtest import backtest
-from agentscaler_cli.simulation.simulate import TakesSeveralValues, simulate
+from agentscaler_cli.subcommands.adoption.adopt import adopt
+from agentscaler_cli.subcommands.adoption.gate_patch import print_patch
+from agentscaler_cli.subcommands.adoption.handover import handover
+from agentscaler_cli.subcommands.adoption.inject import inject
+from agentscaler_cli.subcommands.inspection.explain import explained, from_record, from_status
+from agentscaler_cli.subcommands.inspection.history import history
+from agentscaler_cli.subcommands.inspection.metrics import as_overrides, metric_lines
+from agentscaler_cli.subcommands.inspection.objectives import objective_rows, objective_table
+from agentscaler_cli.subcommands.inspection.pod_size import print_size, size_json, size_of
+from agentscaler_cli.subcommands.inspection.replay import replay
+from agentscaler_cli.subcommands.inspection.status import row, signal_table, stalled_lines, table
+from agentscaler_cli.subcommands.inspection.status_watch import Frame, frame, watch
+from agentscaler_cli.subcommands.run import LogFormat, run_operator
+from agentscaler_cli.subcommands.simulation.backtest import backtest
+from agentscaler_cli.subcommands.simulation.simulate import TakesSeveralValues, simulate
 from agentscaler_gate import command as gate_command
 from agentscaler_gate import flags as gate_flags
 

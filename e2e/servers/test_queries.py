@@ -19,7 +19,7 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.query.promql import is_classic
 from agentscaler.signals.query.request import Override
-from agentscaler_cli.simulation.backtest_history import Archive, period
+from agentscaler_cli.subcommands.simulation.backtest_history import Archive, period
 from harness.prometheus import Prometheus
 from harness.victoria_metrics import VictoriaMetrics
 from tests.support.chart.helm import CHART

@@ -16,7 +16,7 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord, Records, from_json, to_json
-from agentscaler_cli.inspection.replay import parse, replayed
+from agentscaler_cli.subcommands.inspection.replay import parse, replayed
 from tests.property.strategies import stories
 from tests.support.effort import examples
 

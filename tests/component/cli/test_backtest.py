@@ -13,7 +13,7 @@ import yaml
 from typer.testing import CliRunner, Result
 
 from agentscaler_cli.commands import app
-from agentscaler_cli.simulation import backtest_history, backtest_run
+from agentscaler_cli.subcommands.simulation import backtest_history, backtest_run
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, STEP_SECONDS, Stage

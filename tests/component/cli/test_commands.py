@@ -116,7 +116,7 @@ def test_status_watch_prints_changes_and_falls_back_to_the_status(
     create(cluster, namespace, "first")
     create(cluster, namespace, "second")
     steps = [lambda: None, lambda: set_status(cluster, namespace, "second"), Mock(side_effect=KeyboardInterrupt)]
-    monkeypatch.setattr("agentscaler_cli.inspection.status_watch.sleep", lambda _: steps.pop(0)())
+    monkeypatch.setattr("agentscaler_cli.subcommands.inspection.status_watch.sleep", lambda _: steps.pop(0)())
     result = invoke(cluster, "status", "--watch", "-n", namespace)
     rows = [line.split() for line in result.stdout.splitlines() if line.startswith(("first", "second"))]
     assert (result.exit_code, [each[0] for each in rows]) == (0, ["first", "second", "second", "first"])

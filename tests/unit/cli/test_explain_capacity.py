@@ -5,7 +5,7 @@ from rich.console import Console
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.state import ControllerState
-from agentscaler_cli.inspection.explain_capacity import calls_chart, capacity_rows, unseen_calls_rows
+from agentscaler_cli.subcommands.inspection.explain_capacity import calls_chart, capacity_rows, unseen_calls_rows
 from tests.support.core.closed_loop import Agent, Service
 
 

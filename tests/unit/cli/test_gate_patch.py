@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from agentscaler_cli.adoption.gate_patch import patch_warnings
+from agentscaler_cli.subcommands.adoption.gate_patch import patch_warnings
 
 
 def deployment(annotations: dict[str, str] | None = None, **pod: Any) -> dict[str, Any]:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
-from agentscaler_cli.inspection.explain import explained, from_status
-from agentscaler_cli.inspection.objectives import objective_rows
+from agentscaler_cli.subcommands.inspection.explain import explained, from_status
+from agentscaler_cli.subcommands.inspection.objectives import objective_rows
 from tests.support.cli.output import NOW, printed
 
 MESSAGE = "latency is missed. More pods did not help.\nerrorRate has no data. Map [counters]."

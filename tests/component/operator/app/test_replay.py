@@ -78,7 +78,9 @@ def test_explain_json_output_can_be_replayed(stage: Stage, service: Service) -> 
 def test_status_watch_reads_the_current_load_from_the_operator(
     stage: Stage, service: Service, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("agentscaler_cli.inspection.status_watch.sleep", Mock(side_effect=KeyboardInterrupt))
+    monkeypatch.setattr(
+        "agentscaler_cli.subcommands.inspection.status_watch.sleep", Mock(side_effect=KeyboardInterrupt)
+    )
     with Cluster(str(stage.cluster.kubeconfig)) as cluster:
         ask = partial(overviews, cluster, [NAMESPACE], url=f"http://127.0.0.1:{stage.port}", service="")
         wait_until(lambda: ask()[0][NAMESPACE, service.name].utilization is not None, WAIT_TIMEOUT_SECONDS, "a load")

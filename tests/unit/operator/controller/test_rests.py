@@ -11,7 +11,7 @@ from agentscaler.core.decide import decide
 from agentscaler.core.model.memory import PodLimit
 from agentscaler.core.model.observation import Health
 from agentscaler.stored.decision_records import from_json
-from agentscaler_cli.inspection.explain import explained, from_record
+from agentscaler_cli.subcommands.inspection.explain import explained, from_record
 from tests.support.controller.fake_cluster import FakeCluster
 
 UID = "team/one"

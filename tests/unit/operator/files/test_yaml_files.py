@@ -13,7 +13,7 @@ from agentscaler.files.yaml_files import documents
 from agentscaler.operator_settings import load
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.manifest import policy_of, read_manifest
-from agentscaler_cli.inspection.replay import parse, read
+from agentscaler_cli.subcommands.inspection.replay import parse, read
 from tests.support.api.corpus import owned
 
 MANIFEST = """\

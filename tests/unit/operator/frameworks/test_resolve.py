@@ -13,7 +13,7 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import Mode, QuantileObjective, Range
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.frameworks.signature import metrics_mismatch, names
-from agentscaler_cli.inspection.explain import explained, from_status
+from agentscaler_cli.subcommands.inspection.explain import explained, from_status
 from tests.support.api.resolved import resolved
 
 FRAMEWORKS = [name for name in PRESETS if name != "generic"]

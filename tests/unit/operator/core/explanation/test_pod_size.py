@@ -20,7 +20,7 @@ from agentscaler.core.model.usage import Usage
 from agentscaler.kube.read.live_state_parser import template_of
 from agentscaler.kube.read.workload import Limits
 from agentscaler.stored import stored_state
-from agentscaler_cli.inspection.pod_size import size_json, size_lines
+from agentscaler_cli.subcommands.inspection.pod_size import size_json, size_lines
 from tests.support.core.closed_loop import HOUR, MIB, Agent, Service
 from tests.support.core.leaking import aging
 from tests.support.core.worlds import FOOTPRINT, POLICY, Loop

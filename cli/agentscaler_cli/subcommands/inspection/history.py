@@ -41,7 +41,7 @@ from agentscaler_cli.common.formatting import (
     unix,
 )
 from agentscaler_cli.common.operator_records import records
-from agentscaler_cli.inspection.absent_settings import absent_settings, without_absent
+from agentscaler_cli.subcommands.inspection.absent_settings import absent_settings, without_absent
 
 _SETTINGS = TypeAdapter(Settings)
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")

@@ -19,7 +19,7 @@ from agentscaler_cli.simulate.engine.model import (
     Variant,
     Workers,
 )
-from agentscaler_cli.simulation.simulate_options import RoutingChoice, ServiceOptions
+from agentscaler_cli.subcommands.simulation.simulate_options import RoutingChoice, ServiceOptions
 
 PAGE_CACHE_MB_PER_RUN: Final = 5.0
 _ROUTING: Final = {

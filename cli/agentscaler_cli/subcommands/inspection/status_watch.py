@@ -16,7 +16,7 @@ from rich.text import Text
 from agentscaler.telemetry.overview import Overview
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.formatting import DASH, clock, coloured, console, plain_table, sentence
-from agentscaler_cli.inspection.status import row
+from agentscaler_cli.subcommands.inspection.status import row
 
 _BOTTLENECKS: Final = (
     "Dead",

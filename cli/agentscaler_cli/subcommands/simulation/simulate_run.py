@@ -18,7 +18,7 @@ from agentscaler_cli.simulate.traces.columns import Hints, Values
 from agentscaler_cli.simulate.traces.recording import Recording, Trace
 from agentscaler_cli.simulate.traces.synthetic import SHAPES
 from agentscaler_cli.simulate.traces.trace import TraceError
-from agentscaler_cli.simulation.comparison_output import (
+from agentscaler_cli.subcommands.simulation.comparison_output import (
     contestants,
     screen,
     table,
@@ -26,9 +26,9 @@ from agentscaler_cli.simulation.comparison_output import (
     write_report,
     write_rows,
 )
-from agentscaler_cli.simulation.progress import Bar, bar, chooses_interpreter
-from agentscaler_cli.simulation.simulate_options import DecimalMark, ServiceOptions, TraceOptions
-from agentscaler_cli.simulation.simulate_variant import agent_notes, for_trace, routing_note, variant_of
+from agentscaler_cli.subcommands.simulation.progress import Bar, bar, chooses_interpreter
+from agentscaler_cli.subcommands.simulation.simulate_options import DecimalMark, ServiceOptions, TraceOptions
+from agentscaler_cli.subcommands.simulation.simulate_variant import agent_notes, for_trace, routing_note, variant_of
 
 MAX_NAMED: Final = 3
 

@@ -10,7 +10,7 @@ import typer
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.common_options import fail
 from agentscaler_cli.common.switches import Command
-from agentscaler_cli.simulation.simulate_options import (
+from agentscaler_cli.subcommands.simulation.simulate_options import (
     ConnectionClose,
     DecimalMark,
     RoutingChoice,
@@ -19,7 +19,7 @@ from agentscaler_cli.simulation.simulate_options import (
     TraceOptions,
     ValuesChoice,
 )
-from agentscaler_cli.simulation.simulation_extra import extra
+from agentscaler_cli.subcommands.simulation.simulation_extra import extra
 
 JsonFile = Annotated[
     str | None, typer.Option("--json", metavar="OUT", help="Write the results as JSON. Use - for standard output.")
@@ -164,7 +164,7 @@ def simulate(
     )
     traces = TraceOptions(trace, scale, column, values, decimal_mark)
     try:
-        extra("agentscaler_cli.simulation.simulate_run").run(
+        extra("agentscaler_cli.subcommands.simulation.simulate_run").run(
             traces, policy or [], options, seeds=seeds, pairs=hindsight, json_file=json_file, report=report
         )
     except CliError as error:

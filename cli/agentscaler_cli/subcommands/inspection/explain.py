@@ -33,18 +33,23 @@ from agentscaler_cli.common.formatting import (
     quantity,
     unix,
 )
-from agentscaler_cli.inspection.absent_settings import absent_settings, without_absent
-from agentscaler_cli.inspection.explain_capacity import (
+from agentscaler_cli.subcommands.inspection.absent_settings import absent_settings, without_absent
+from agentscaler_cli.subcommands.inspection.explain_capacity import (
     assumed_capacity,
     calls_chart,
     capacity_rows,
     curve_chart,
     unseen_calls_rows,
 )
-from agentscaler_cli.inspection.explain_count import ReplicaCount, constraint_lines, count_of_record, count_of_status
-from agentscaler_cli.inspection.metrics import metric_lines
-from agentscaler_cli.inspection.objectives import ObjectiveRow, objective_rows, objective_table
-from agentscaler_cli.inspection.pod_size import TITLE, size_lines, size_of
+from agentscaler_cli.subcommands.inspection.explain_count import (
+    ReplicaCount,
+    constraint_lines,
+    count_of_record,
+    count_of_status,
+)
+from agentscaler_cli.subcommands.inspection.metrics import metric_lines
+from agentscaler_cli.subcommands.inspection.objectives import ObjectiveRow, objective_rows, objective_table
+from agentscaler_cli.subcommands.inspection.pod_size import TITLE, size_lines, size_of
 
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
 _RECENT_CHANGES = 5

@@ -12,10 +12,10 @@ import typer
 
 from agentscaler_cli.common.cluster import CliError, Cluster
 from agentscaler_cli.common.common_options import Kubeconfig, fail
-from agentscaler_cli.simulation.backtest_service import server, service
-from agentscaler_cli.simulation.simulate import JsonFile, ReportFile
-from agentscaler_cli.simulation.simulate_options import ConnectionClose, RoutingChoice, RoutingOption
-from agentscaler_cli.simulation.simulation_extra import extra
+from agentscaler_cli.subcommands.simulation.backtest_service import server, service
+from agentscaler_cli.subcommands.simulation.simulate import JsonFile, ReportFile
+from agentscaler_cli.subcommands.simulation.simulate_options import ConnectionClose, RoutingChoice, RoutingOption
+from agentscaler_cli.subcommands.simulation.simulation_extra import extra
 
 _UNITS = {"m": 60.0, "h": 3600.0, "d": 86_400.0, "w": 7 * 86_400.0}
 _MAX_SECONDS = 31 * 86_400.0
@@ -57,8 +57,10 @@ def backtest(
     """Replay a service's load from Prometheus, and compare its policy with the HPA or with a changed manifest."""
     try:
         seconds, end = duration(since), moment(until)
-        work = extra("agentscaler_cli.simulation.backtest_run")
-        base = extra("agentscaler_cli.simulation.simulate_variant").routed(routing, connection_close=connection_close)
+        work = extra("agentscaler_cli.subcommands.simulation.backtest_run")
+        base = extra("agentscaler_cli.subcommands.simulation.simulate_variant").routed(
+            routing, connection_close=connection_close
+        )
         with Cluster(kubeconfig) as cluster:
             namespace, _, short = name.rpartition("/")
             found = service(cluster, namespace or cluster.namespace, short)

@@ -25,11 +25,11 @@ from agentscaler_cli.simulate.engine.world import TooManyPodsError
 from agentscaler_cli.simulate.report.comparison import Course, Report
 from agentscaler_cli.simulate.score import Row
 from agentscaler_cli.simulate.steps import Steps, joined
-from agentscaler_cli.simulation.backtest_history import Archive, Period, period
-from agentscaler_cli.simulation.backtest_service import Service
-from agentscaler_cli.simulation.comparison_output import screen, table, writable, write_report, write_rows
-from agentscaler_cli.simulation.progress import bar, chooses_interpreter
-from agentscaler_cli.simulation.simulate_variant import routing_note
+from agentscaler_cli.subcommands.simulation.backtest_history import Archive, Period, period
+from agentscaler_cli.subcommands.simulation.backtest_service import Service
+from agentscaler_cli.subcommands.simulation.comparison_output import screen, table, writable, write_report, write_rows
+from agentscaler_cli.subcommands.simulation.progress import bar, chooses_interpreter
+from agentscaler_cli.subcommands.simulation.simulate_variant import routing_note
 
 NO_LIMIT_BYTES: Final = 2**50
 MAX_REQUESTS: Final = 20_000_000
