@@ -27,7 +27,15 @@ from benchmarks.control.loads import AnyLoad, calls, draw, steps
 PROCESSES = 2
 OPERATOR = Path(agentscaler.__file__).parent
 SIMULATOR = Path(agentscaler_cli.simulate.__file__).parent
-NOT_THE_ENGINE = {"report/*.py", "traces/*.py", "compare.py", "backtest.py", "steps.py", "hindsight.py", "product.py"}
+NOT_THE_ENGINE = {
+    "report/*.py",
+    "traces/*.py",
+    "compare.py",
+    "backtest.py",
+    "steps.py",
+    "hindsight.py",
+    "operator_policy.py",
+}
 """Modules that cannot change a baseline's result, except through the drawn trace, which is part of the key."""
 PRODUCT = "agentscaler"
 
@@ -77,7 +85,7 @@ def _sources(folder: Path, without: Iterable[str] = ()) -> str:
 BASELINES = ("constraints/behavior.py",)
 """The modules of the core that the baselines use too."""
 ENGINE = _hash(_sources(SIMULATOR, NOT_THE_ENGINE), *(code_of(OPERATOR / "core" / name) for name in BASELINES))
-CORE = _hash(_sources(OPERATOR / "core"), code_of(SIMULATOR / "product.py"))
+CORE = _hash(_sources(OPERATOR / "core"), code_of(SIMULATOR / "operator_policy.py"))
 SIGNALS = _sources(OPERATOR / "signals/evaluation")
 
 

@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from statistics import geometric_mean
 
-from agentscaler_cli.simulate.product import Agentscaler
+from agentscaler_cli.simulate.operator_policy import Agentscaler
 from agentscaler_cli.simulate.run import Timeline, play
 from benchmarks.control.bars import Line
 from benchmarks.control.cells import case_of

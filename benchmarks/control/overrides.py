@@ -14,7 +14,7 @@ from typing import Any
 from agentscaler_cli.simulate import policies
 from agentscaler_cli.simulate.engine.scrape import View
 from agentscaler_cli.simulate.engine.world import Orders
-from agentscaler_cli.simulate.product import Agentscaler
+from agentscaler_cli.simulate.operator_policy import Agentscaler
 from benchmarks.control.cells import PRODUCT
 
 POLICY = f"{PRODUCT}-with"

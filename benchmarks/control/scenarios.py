@@ -15,7 +15,7 @@ from agentscaler_cli.simulate.engine.model import (
     Variant,
     Workers,
 )
-from agentscaler_cli.simulate.product import Agentscaler
+from agentscaler_cli.simulate.operator_policy import Agentscaler
 from agentscaler_cli.simulate.run import Case, prepare
 from benchmarks.control.profiles import HOUR, Profile, bursts, drift, first_burst, steady
 

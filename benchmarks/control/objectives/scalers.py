@@ -27,7 +27,7 @@ from agentscaler_cli.simulate.engine.model import MEGABYTE
 from agentscaler_cli.simulate.engine.scrape import View, histogram_quantile
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.world import Orders
-from agentscaler_cli.simulate.product import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
+from agentscaler_cli.simulate.operator_policy import BUCKETS_SECONDS, WINDOW_SECONDS, Agentscaler
 from benchmarks.control.objectives.agents import BUCKETS, ERROR_RATIO, MAX_REPLICAS, MEMORY_RATIO, QUANTILE, PlainAgent
 from benchmarks.control.objectives.series import PodSeries
 from benchmarks.control.scenarios import LIMIT_MB

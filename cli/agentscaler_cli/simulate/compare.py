@@ -14,8 +14,8 @@ from agentscaler_cli.simulate.baselines.hpa import Hpa
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.engine.workload import measured_calls
 from agentscaler_cli.simulate.hindsight import Pair, best_pair
+from agentscaler_cli.simulate.operator_policy import EPOCH, Agentscaler
 from agentscaler_cli.simulate.policies import Policy, Static
-from agentscaler_cli.simulate.product import EPOCH, Agentscaler
 from agentscaler_cli.simulate.run import Case, Timeline, play, prepare, simulate
 from agentscaler_cli.simulate.score import Row, score
 from agentscaler_cli.simulate.steps import Steps, steps

@@ -13,7 +13,7 @@ from agentscaler_cli.simulate.baselines.kpa import kpa
 from agentscaler_cli.simulate.engine.model import RESILIENCE4J
 from agentscaler_cli.simulate.engine.scrape import View
 from agentscaler_cli.simulate.engine.world import Orders
-from agentscaler_cli.simulate.product import Agentscaler, fixed_breaker
+from agentscaler_cli.simulate.operator_policy import Agentscaler, fixed_breaker
 
 MAX_REPLICAS = 1000
 

@@ -15,8 +15,8 @@ from agentscaler_cli.simulate.engine.model import RESILIENCE4J, Variant, Workers
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.workload import Workload, draw
 from agentscaler_cli.simulate.engine.world import World
+from agentscaler_cli.simulate.operator_policy import Agentscaler
 from agentscaler_cli.simulate.policies import Policy
-from agentscaler_cli.simulate.product import Agentscaler
 from agentscaler_cli.simulate.score import Actions, Row, score
 from agentscaler_cli.simulate.traces.recording import Trace
 

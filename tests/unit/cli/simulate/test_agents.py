@@ -10,7 +10,7 @@ import pytest
 
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.settings import Breaker
-from agentscaler_cli.simulate import product
+from agentscaler_cli.simulate import operator_policy
 from agentscaler_cli.simulate.engine import state as c
 from agentscaler_cli.simulate.engine.model import (
     Dependency,
@@ -200,15 +200,15 @@ def test_every_request_ends_once_with_all_mechanisms_together(routing: Routing) 
 
 
 def test_the_operator_gets_a_latency_objective_and_a_worker_maximum(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen, decide = [], product.decide
+    seen, decide = [], operator_policy.decide
 
     def recording(policy: Any, target: Any, observation: Any, *rest: Any) -> Any:
         seen.append(observation.signal(SignalName.LATENCY))
         return decide(policy, target, observation, *rest)
 
-    monkeypatch.setattr(product, "decide", recording)
+    monkeypatch.setattr(operator_policy, "decide", recording)
     trace = Trace("steady", np.arange(600.0), 600.0, service_seconds=np.full(600, 2.0))
-    operator = product.Agentscaler(workers_max=4, latency_seconds=17.5, keep=True)
+    operator = operator_policy.Agentscaler(workers_max=4, latency_seconds=17.5, keep=True)
     play(prepare(trace, replace(agent(), workers=Workers.FREE), 0, reference=False), operator)
     assert {decision.settings.workers for decision in operator.decisions} == {4}
     # All runs fall into the bucket from 1.75 to 3 s, inside which Prometheus interpolates.

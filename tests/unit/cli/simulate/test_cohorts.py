@@ -14,7 +14,7 @@ from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
-from agentscaler_cli.simulate import product
+from agentscaler_cli.simulate import operator_policy
 from agentscaler_cli.simulate.engine import state as c
 from agentscaler_cli.simulate.engine.model import ServiceModel, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
@@ -119,7 +119,7 @@ def test_a_pool_limits_the_agent_only_in_its_period() -> None:
     assert list(w.state.latency) == pytest.approx([10, 10, 10, 10, 20, 30, 10, 20, 20])
 
 
-def observed(monkeypatch: pytest.MonkeyPatch, operator: product.Agentscaler) -> tuple[list[Observation], World]:
+def observed(monkeypatch: pytest.MonkeyPatch, operator: operator_policy.Agentscaler) -> tuple[list[Observation], World]:
     """Run 200 runs of 2 s with a core that asks for a horizon of 16 s and 3 preferred runs, and keeps its pod."""
     seen = []
 
@@ -127,13 +127,13 @@ def observed(monkeypatch: pytest.MonkeyPatch, operator: product.Agentscaler) -> 
         seen.append(observation)
         return replace(decide(policy, target, observation, *rest), horizon_seconds=16, preferred_runs=3)
 
-    monkeypatch.setattr(product, "decide", asking)
+    monkeypatch.setattr(operator_policy, "decide", asking)
     trace = Trace("steady", 30 + 3 * np.arange(200.0), 700.0, service_seconds=np.full(200, 2.0))
     return seen, play(prepare(trace, Variant(), 0, reference=False), operator)[0]
 
 
 def test_the_operator_sees_each_run_in_one_cohort(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen, w = observed(monkeypatch, product.Agentscaler())
+    seen, w = observed(monkeypatch, operator_policy.Agentscaler())
     cohorts = [each.cohort for each in seen if each.cohort is not None]
     assert all(before.end == after.start for before, after in pairwise(cohorts))
     levels = [level for cohort in cohorts for level in cohort.levels]
@@ -144,6 +144,6 @@ def test_the_operator_sees_each_run_in_one_cohort(monkeypatch: pytest.MonkeyPatc
 
 
 def test_an_agent_without_the_counters_has_no_cohorts(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen, _ = observed(monkeypatch, product.Agentscaler(counts_cohorts=False))
+    seen, _ = observed(monkeypatch, operator_policy.Agentscaler(counts_cohorts=False))
     assert {each.cohort for each in seen} == {None}
     assert seen[-1].counts_cohorts is False

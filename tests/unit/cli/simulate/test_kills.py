@@ -7,7 +7,7 @@ import pytest
 
 from agentscaler_cli.simulate.engine import state as c
 from agentscaler_cli.simulate.engine.model import GIBIBYTE, Variant, Workers
-from agentscaler_cli.simulate.product import Agentscaler
+from agentscaler_cli.simulate.operator_policy import Agentscaler
 from agentscaler_cli.simulate.run import Timeline, play, prepare
 from agentscaler_cli.simulate.traces import arrivals
 from agentscaler_cli.simulate.traces.recording import Trace

@@ -13,7 +13,7 @@ from agentscaler.core.decide import decide
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.core.model.target import Target
-from agentscaler_cli.simulate import product
+from agentscaler_cli.simulate import operator_policy
 from agentscaler_cli.simulate.engine import state as c
 from agentscaler_cli.simulate.engine.model import Dependency, Refusal, Resource, Rollout, Routing, ServiceModel, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
@@ -186,8 +186,8 @@ def inputs(monkeypatch: pytest.MonkeyPatch, variant: Variant) -> tuple[list[Targ
         decision = decide(policy, target, observation, *rest)
         return replace(decision, settings=replace(decision.settings, replicas=2), trial_runs=6, horizon_seconds=60)
 
-    monkeypatch.setattr(product, "decide", asking)
-    w = play(steady(variant), product.Agentscaler())[0]
+    monkeypatch.setattr(operator_policy, "decide", asking)
+    w = play(steady(variant), operator_policy.Agentscaler())[0]
     return [target for target, _ in seen], seen[-1][1], w
 
 

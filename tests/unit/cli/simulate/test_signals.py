@@ -12,7 +12,7 @@ import pytest
 from agentscaler import core
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Observation, SignalName
-from agentscaler_cli.simulate import product
+from agentscaler_cli.simulate import operator_policy
 from agentscaler_cli.simulate.engine.model import GIBIBYTE, Variant, Workers
 from agentscaler_cli.simulate.run import Timeline, play, prepare
 from agentscaler_cli.simulate.traces.recording import Trace
@@ -47,8 +47,8 @@ def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.
         given.update(observation.signals)
         return decide(policy, target, observation, *rest)
 
-    monkeypatch.setattr(product, "decide", noting)
+    monkeypatch.setattr(operator_policy, "decide", noting)
     trace = Trace("steady", np.arange(120.0), 120.0, service_seconds=np.full(120, 6.0))
     case = prepare(trace, Variant(workers=Workers.FREE, cache_bytes=GIBIBYTE), 0, reference=False)
-    play(case, product.Agentscaler(), Timeline())
+    play(case, operator_policy.Agentscaler(), Timeline())
     assert read - given == NOT_SIMULATED.keys()
