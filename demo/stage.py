@@ -31,7 +31,7 @@ from demo.plan import (
 )
 from harness import tools
 from harness.cluster import ControlPlane
-from harness.fleet import Fleet
+from harness.fleet.handle import Fleet
 from harness.load import Load
 from harness.process import Process, free_port, wait_until
 from harness.prometheus import Prometheus

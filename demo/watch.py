@@ -25,7 +25,7 @@ from demo.observed import (
 )
 from demo.plan import NAMESPACE
 from harness.cluster import ControlPlane
-from harness.fleet import Fleet
+from harness.fleet.handle import Fleet
 from harness.process import tolerated
 
 POLL_SECONDS = 1.0

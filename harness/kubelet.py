@@ -14,8 +14,8 @@ from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
-from harness.fleet_api import CONNECTIONS, KubeApi
-from harness.fleet_status import timestamp
+from harness.fleet.api import CONNECTIONS, KubeApi
+from harness.fleet.status import timestamp
 from harness.kubelet_status import Step, next_step, ready_node, running_pod
 
 HEARTBEAT_SECONDS = 15.0

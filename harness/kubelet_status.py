@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Literal
 
-from harness.fleet_pod import DRAINED_ANNOTATION, PROCESS_LABEL
+from harness.fleet.pod import DRAINED_ANNOTATION, PROCESS_LABEL
 
 STARTUP_ANNOTATION = "agentscaler.dev/start-up-seconds"
 IMMEDIATELY = 0.0

@@ -26,7 +26,7 @@ from demo.plan import manifest
 from hack import dashboard
 from harness import tools
 from harness.cluster import ControlPlane
-from harness.fleet import Fleet
+from harness.fleet.handle import Fleet
 from harness.load import Load
 from harness.process import REQUEST_SECONDS, Process, free_port, wait_until
 from harness.prometheus import Prometheus

@@ -10,7 +10,7 @@ import pytest
 import requests
 
 from harness.cluster import ControlPlane
-from harness.fleet import Fleet
+from harness.fleet.handle import Fleet
 from harness.load import Load
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from harness.upstream import Upstream

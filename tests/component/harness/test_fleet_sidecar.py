@@ -10,7 +10,7 @@ from agentscaler.sidecar.container import add_gate
 from agentscaler.sidecar.running import CONTAINER
 from demo.plan import manifest
 from harness.cluster import ControlPlane
-from harness.fleet import Fleet
+from harness.fleet.handle import Fleet
 from harness.load import Load
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 from harness.upstream import Upstream

@@ -11,7 +11,7 @@ import requests
 from aiohttp import ClientSession
 from prometheus_client.parser import text_string_to_metric_families
 
-from harness.fleet_mount import Volume
+from harness.fleet.mount import Volume
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 
 if TYPE_CHECKING:

@@ -15,7 +15,7 @@ from typer.testing import CliRunner
 
 from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
-from harness.fleet import Fleet
+from harness.fleet.handle import Fleet
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, Process, free_port, wait_until
 from harness.prometheus import Prometheus
 from harness.upstream import Upstream

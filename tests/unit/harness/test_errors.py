@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 
-from harness.fleet_container import first
+from harness.fleet.container import first
 from harness.process import tolerated
 
 

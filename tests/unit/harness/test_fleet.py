@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from harness.fleet_mount import MissingConfigMapError, Volume, files_of
-from harness.fleet_pod import ConfigMapMount, Places, UnsupportedPodError, bytes_of, expand, parse_pod
+from harness.fleet.mount import MissingConfigMapError, Volume, files_of
+from harness.fleet.pod import ConfigMapMount, Places, UnsupportedPodError, bytes_of, expand, parse_pod
 
 HERE = Places({}, {}, 1)
 

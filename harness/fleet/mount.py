@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from harness.fleet_pod import ConfigMapMount
+from harness.fleet.pod import ConfigMapMount
 
 
 class MissingConfigMapError(LookupError):

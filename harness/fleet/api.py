@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, Self
 import aiohttp
 import yaml
 
-from harness.fleet_pod import DRAINED_ANNOTATION
+from harness.fleet.pod import DRAINED_ANNOTATION
 
 CONNECTIONS = 16
 _STRATEGIC_MERGE = "application/strategic-merge-patch+json"
@@ -84,7 +84,7 @@ class KubeApi:
         await self._send("PATCH", f"/api/v1/namespaces/{namespace}/pods/{name}", patch, "application/merge-patch+json")
 
     async def report(self, namespace: str, name: str, patch: Mapping[str, Any]) -> None:
-        """Patch the pod's status (see fleet_status). Wait while the API server is unavailable."""
+        """Patch the pod's status (see `status`). Wait while the API server is unavailable."""
         await self._send("PATCH", f"/api/v1/namespaces/{namespace}/pods/{name}/status", patch, _STRATEGIC_MERGE)
 
     async def report_node(self, name: str, patch: Mapping[str, Any]) -> None:

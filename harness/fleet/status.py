@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from harness.fleet_pod import Pod
+from harness.fleet.pod import Pod
 
 
 @dataclass(frozen=True)

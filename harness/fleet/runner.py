@@ -9,14 +9,14 @@ import signal
 import sys
 from pathlib import Path
 
-from harness.fleet_container import BACK_OFF_SECONDS, UNREACHABLE, ContainerRunner, Host, first
-from harness.fleet_mount import MissingConfigMapError, Volume, files_of
-from harness.fleet_pod import ADDRESS, SETTINGS_PATH, ConfigMapMount, Container, Places, Pod
-from harness.fleet_status import Condition, status_patch
+from harness.fleet.container import BACK_OFF_SECONDS, UNREACHABLE, ContainerRunner, Host, first
+from harness.fleet.mount import MissingConfigMapError, Volume, files_of
+from harness.fleet.pod import ADDRESS, SETTINGS_PATH, ConfigMapMount, Container, Places, Pod
+from harness.fleet.status import Condition, status_patch
 from harness.process import Process, free_port
 
 _REPORT_SECONDS = 0.25
-_ROOT = Path(__file__).parents[1]
+_ROOT = Path(__file__).parents[2]
 _IN_FLIGHT = re.compile(r"^agent_(?:inflight_requests|queue_depth)(?:\{[^}]*\})? (\S+)$", re.MULTILINE)
 _log = logging.getLogger(__name__)
 

@@ -8,10 +8,10 @@ from typing import Any
 
 from aiohttp import web
 
-from harness.fleet_api import Event
-from harness.fleet_container import Host
-from harness.fleet_pod import PROCESS_LABEL, UnsupportedPodError, parse_pod
-from harness.fleet_runner import Runner
+from harness.fleet.api import Event
+from harness.fleet.container import Host
+from harness.fleet.pod import PROCESS_LABEL, UnsupportedPodError, parse_pod
+from harness.fleet.runner import Runner
 
 MEMORY_SAMPLE_SECONDS = 0.25
 COUNTERS = ("started", "restarts", "oom_kills", "drained", "drain_kills", "lost_runs", "mount_refreshes")

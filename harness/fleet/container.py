@@ -12,9 +12,9 @@ from typing import Any
 
 import aiohttp
 
-from harness.fleet_api import KubeApi
-from harness.fleet_pod import Container, Get, Hook, Places
-from harness.fleet_status import Exit, timestamp
+from harness.fleet.api import KubeApi
+from harness.fleet.pod import Container, Get, Hook, Places
+from harness.fleet.status import Exit, timestamp
 from harness.process import POLL_SECONDS, Process
 
 REFRESH_SECONDS = 60.0
