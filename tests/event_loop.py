@@ -19,7 +19,7 @@ from selectors import EpollSelector
 
 import pytest
 
-from benchmarks.gate.virtual_time import VirtualLoop
+from harness.virtual_time import VirtualLoop
 
 STEP_SECONDS = 20e-6
 """The virtual duration of one iteration of the loop. Without it, a loop that never sleeps would stop the clock."""

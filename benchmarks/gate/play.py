@@ -9,7 +9,7 @@ import json
 import sys
 from dataclasses import asdict
 
-from benchmarks.gate.virtual_time import virtual_runner
+from harness.virtual_time import virtual_runner
 
 
 def main() -> None:

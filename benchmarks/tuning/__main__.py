@@ -7,7 +7,7 @@ import logging
 import os
 from pathlib import Path
 
-from benchmarks.gate.virtual_time import virtual_runner
+from harness.virtual_time import virtual_runner
 
 PARTS, SEEDS = ("held", "fallback", "rejecting", "gate-cache", "agent-cache"), 5
 

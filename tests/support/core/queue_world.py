@@ -14,7 +14,7 @@ from agentscaler_gate.inbound.nested import NestedRuns
 from agentscaler_gate.transport.socket_diag import TcpSocket
 from agentscaler_runtime import RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission
-from benchmarks.gate.virtual_time import VirtualLoop
+from harness.virtual_time import VirtualLoop
 
 T = TypeVar("T")
 Work = Callable[["Pod"], Awaitable[bool]]

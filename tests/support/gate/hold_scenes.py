@@ -17,8 +17,8 @@ from pathlib import Path
 from aiohttp import ClientError, ClientSession, ClientTimeout, TCPConnector, web
 from yarl import URL
 
-from benchmarks.gate.virtual_time import virtual_runner
 from harness.process import free_port
+from harness.virtual_time import virtual_runner
 
 HOST = "127.0.0.2"
 
