@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from benchmarks.scale.watch import Watch
-from e2e.scenarios.sleeping import STANDBY_LABEL, Sleeper
-from e2e.scenarios.targets import wait
+from e2e.support.sleeping import STANDBY_LABEL, Sleeper
+from e2e.support.targets import wait
 from harness.administrator import is_true
 from harness.kind import operator
 from harness.kind.lifecycle import kind_cluster

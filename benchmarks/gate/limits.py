@@ -13,8 +13,8 @@ from collections.abc import Iterator, Sequence
 from benchmarks.gate import limit_manifests, report, streaming
 from benchmarks.gate.limit_probe import GatedPod, Row
 from benchmarks.gate.pods import ROOT
-from e2e.scenarios.steps import change, condition, wait_ready
-from e2e.scenarios.targets import wait
+from e2e.support.steps import change, condition, wait_ready
+from e2e.support.targets import wait
 from harness.kind import operator, workload
 from harness.kind.cluster import KindCluster
 from harness.kind.lifecycle import kind_cluster

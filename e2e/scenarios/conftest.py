@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.scenarios.together import MEANWHILE, place, together  # noqa: F401 - a fixture
+from e2e.support.together import MEANWHILE, place, together  # noqa: F401 - a fixture
 from harness.kind import artifacts, operator, stages
 from harness.kind.cluster import KindCluster
 from harness.kind.lifecycle import kind_cluster
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
 
 FAILED = pytest.StashKey[bool]()
-pytest.register_assert_rewrite("e2e.scenarios.gated", "e2e.scenarios.objectives")  # for detailed assertion failures
+pytest.register_assert_rewrite("e2e.support.gated", "e2e.support.objectives")  # for detailed assertion failures
 
 
 @pytest.fixture(scope="session")

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 import pytest
 import requests
 
-from e2e.scenarios.steps import change, wait_ready
-from e2e.scenarios.targets import wait, wait_decided
+from e2e.support.steps import change, wait_ready
+from e2e.support.targets import wait, wait_decided
 from harness.kind import operator, workload
 from harness.kind.stages import say
 from harness.kind.timeline import Timeline

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from statistics import fmean
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.steps import other_than_ok, wait_ready
+from e2e.support.steps import other_than_ok, wait_ready
 from harness.kind import agents, artifacts, operator, workload
 from harness.kind.load import PodLoad
 from harness.kind.stages import say

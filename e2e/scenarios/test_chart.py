@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.scenarios.release import alone, checkout, git, left_of_the_release, refused, releases
-from e2e.scenarios.shell import blocks, type_in
-from e2e.scenarios.steps import change, wait_pods, wait_ready
-from e2e.scenarios.targets import adopting, foreign, pods_in, revision, wait
+from e2e.support.release import alone, checkout, git, left_of_the_release, refused, releases
+from e2e.support.shell import blocks, type_in
+from e2e.support.steps import change, wait_pods, wait_ready
+from e2e.support.targets import adopting, foreign, pods_in, revision, wait
 from harness.administrator import is_true
 from harness.kind import images, operator, workload
 from harness.kind.cluster import PROMETHEUS_URL

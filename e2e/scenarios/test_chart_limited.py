@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from e2e.scenarios.release import PART_OF, alone, refused
-from e2e.scenarios.steps import condition, wait_ready
-from e2e.scenarios.targets import wait
+from e2e.support.release import PART_OF, alone, refused
+from e2e.support.steps import condition, wait_ready
+from e2e.support.targets import wait
 from harness.administrator import is_true
 from harness.kind import operator, workload
 

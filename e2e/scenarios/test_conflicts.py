@@ -5,10 +5,10 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.shell import type_in
-from e2e.scenarios.steps import change, condition, wait_pods
-from e2e.scenarios.targets import standing, wait, wait_decided
-from e2e.scenarios.together import side_by_side
+from e2e.support.shell import type_in
+from e2e.support.steps import change, condition, wait_pods
+from e2e.support.targets import standing, wait, wait_decided
+from e2e.support.together import side_by_side
 from harness.kind import workload
 from harness.kind.timeline import Timeline
 

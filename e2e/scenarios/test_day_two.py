@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 from benchmarks.live import keda
-from e2e.scenarios.gated import METRICS_PORT, SMALL_GATE
-from e2e.scenarios.shell import blocks, gated_manifest, refusal, type_in
-from e2e.scenarios.steps import condition, other_than_ok, wait_pods
-from e2e.scenarios.targets import wait, wait_decided
-from e2e.scenarios.user_release import PODS, PORT, configure
+from e2e.support.gated import METRICS_PORT, SMALL_GATE
+from e2e.support.shell import blocks, gated_manifest, refusal, type_in
+from e2e.support.steps import condition, other_than_ok, wait_pods
+from e2e.support.targets import wait, wait_decided
+from e2e.support.user_release import PODS, PORT, configure
 from harness.kind import operator, workload
 from harness.kind.cluster import PROMETHEUS_URL
 from harness.kind.load import PodLoad

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from e2e.scenarios.sleeping import STANDBY_LABEL, manifests
-from e2e.scenarios.steps import READY_SECONDS, condition
-from e2e.scenarios.targets import standing, wait, wait_decided
+from e2e.support.sleeping import STANDBY_LABEL, manifests
+from e2e.support.steps import READY_SECONDS, condition
+from e2e.support.targets import standing, wait, wait_decided
 from harness.administrator import is_true
 from harness.kind import workload
 from harness.kind.lifecycle import kind_cluster

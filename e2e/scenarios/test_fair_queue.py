@@ -9,11 +9,11 @@ import json
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.command_line import agentscaler
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.gated_agent import agent
-from e2e.scenarios.steps import condition, wait_ready
-from e2e.scenarios.targets import wait
+from e2e.support.command_line import agentscaler
+from e2e.support.gated import SMALL_GATE
+from e2e.support.gated_agent import agent
+from e2e.support.steps import condition, wait_ready
+from e2e.support.targets import wait
 from harness.kind import workload
 from harness.kind.images import AGENT
 

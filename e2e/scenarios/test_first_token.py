@@ -9,8 +9,8 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.scenarios import history, shapes
-from e2e.scenarios.steps import wait_pods
+from e2e.support import history, shapes
+from e2e.support.steps import wait_pods
 from harness.kind import operator, workload
 from harness.load_generator import summarize
 

@@ -15,8 +15,8 @@ import requests
 import yaml
 
 from agentscaler.sidecar.args import LISTEN_PORT
-from e2e.scenarios.steps import change, condition, other_than_ok, restarts, wait_pods, wait_ready
-from e2e.scenarios.together import long_side_by_side, side_by_side, with_agents
+from e2e.support.steps import change, condition, other_than_ok, restarts, wait_pods, wait_ready
+from e2e.support.together import long_side_by_side, side_by_side, with_agents
 from harness.administrator import checked
 from harness.kind import agents, workload
 from harness.kind.images import ROOT

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.scenarios.gated import Gated, under_load, with_agent
-from e2e.scenarios.steps import change, other_than_ok
-from e2e.scenarios.targets import wait
+from e2e.support.gated import Gated, under_load, with_agent
+from e2e.support.steps import change, other_than_ok
+from e2e.support.targets import wait
 from harness.kind import agents
 from harness.kind.images import ROOT
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios import full_pods
-from e2e.scenarios.together import long_side_by_side, with_agents
+from e2e.support import full_pods
+from e2e.support.together import long_side_by_side, with_agents
 
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster

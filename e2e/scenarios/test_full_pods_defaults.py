@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios import full_pods
+from e2e.support import full_pods
 from harness.kind import agents, operator
 
 if TYPE_CHECKING:

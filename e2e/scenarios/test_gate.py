@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 import requests
 
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.gated_agent import GATE, PORT, agent
-from e2e.scenarios.steps import READY_SECONDS, change, condition, other_than_ok, wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import side_by_side
+from e2e.support.gated import SMALL_GATE
+from e2e.support.gated_agent import GATE, PORT, agent
+from e2e.support.steps import READY_SECONDS, change, condition, other_than_ok, wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import side_by_side
 from harness.administrator import checked
 from harness.kind import workload
 from harness.kind.load import PodLoad

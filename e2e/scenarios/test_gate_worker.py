@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.steps import change, condition, wait_pods, wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import side_by_side
+from e2e.support.gated import SMALL_GATE
+from e2e.support.steps import change, condition, wait_pods, wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import side_by_side
 from harness.kind import workload
 from harness.kind.images import AGENT
 

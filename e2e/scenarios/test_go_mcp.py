@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from e2e.scenarios.gated import METRICS_PORT, SMALL_GATE
-from e2e.scenarios.steps import wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import side_by_side, with_agents
+from e2e.support.gated import METRICS_PORT, SMALL_GATE
+from e2e.support.steps import wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import side_by_side, with_agents
 from harness.kind import agents, workload
 from harness.kind.images import ROOT
 

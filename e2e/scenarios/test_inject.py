@@ -7,11 +7,11 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.steps import condition, other_than_ok
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side
-from e2e.scenarios.user_release import PODS, PORT, configure
+from e2e.support.gated import SMALL_GATE
+from e2e.support.steps import condition, other_than_ok
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side
+from e2e.support.user_release import PODS, PORT, configure
 from harness.kind.load import PodLoad
 from harness.user_chart import NAME, Release
 

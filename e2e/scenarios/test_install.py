@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import yaml
 
-from e2e.scenarios.steps import READY_SECONDS, wait_ready
+from e2e.support.steps import READY_SECONDS, wait_ready
 from harness.kind import workload
 from harness.kind.images import ROOT
 from harness.kind.load import PodLoad

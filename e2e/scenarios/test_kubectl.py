@@ -6,10 +6,10 @@ import json
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.shell import refusal, type_in
-from e2e.scenarios.steps import change, condition, wait_pods, wait_ready
-from e2e.scenarios.targets import adopting, foreign, pods_in, revision, settings_path, standing, wait, wait_decided
-from e2e.scenarios.together import side_by_side
+from e2e.support.shell import refusal, type_in
+from e2e.support.steps import change, condition, wait_pods, wait_ready
+from e2e.support.targets import adopting, foreign, pods_in, revision, settings_path, standing, wait, wait_decided
+from e2e.support.together import side_by_side
 from harness.administrator import is_true
 from harness.kind import images, operator, workload
 from harness.kind.load import PodLoad

@@ -6,8 +6,8 @@ import re
 import time
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.steps import condition, other_than_ok, restarts, wait_ready
-from e2e.scenarios.together import long_side_by_side
+from e2e.support.steps import condition, other_than_ok, restarts, wait_ready
+from e2e.support.together import long_side_by_side
 from harness.kind import workload
 from harness.kind.load import PodLoad
 from harness.process import wait_until

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from e2e.scenarios.steps import other_than_ok, restarts, wait_ready
+from e2e.support.steps import other_than_ok, restarts, wait_ready
 from harness.kind import operator, workload
 from harness.kind.load import PodLoad
 from harness.kind.stages import say

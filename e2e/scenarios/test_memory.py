@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 import requests
 
-from e2e.scenarios.steps import POLL_SECONDS, READY_SECONDS, restarts, wait_pods
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side
+from e2e.support.steps import POLL_SECONDS, READY_SECONDS, restarts, wait_pods
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side
 from harness.kind import operator, workload
 from harness.kind.load import PodLoad
 from harness.kind.timeline import Timeline

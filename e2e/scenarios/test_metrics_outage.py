@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 import requests
 import yaml
 
-from e2e.scenarios.steps import READY_SECONDS, other_than_ok, wait_pods, wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import FRAGILE, slow_side_by_side
+from e2e.support.steps import READY_SECONDS, other_than_ok, wait_pods, wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import FRAGILE, slow_side_by_side
 from harness.administrator import checked
 from harness.kind import workload
 from harness.kind.cluster import PROMETHEUS

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios import objectives
-from e2e.scenarios.together import long_side_by_side
+from e2e.support import objectives
+from e2e.support.together import long_side_by_side
 
 if TYPE_CHECKING:
     from harness.kind.cluster import KindCluster

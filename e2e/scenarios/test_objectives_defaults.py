@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios import objectives
+from e2e.support import objectives
 from harness.kind import operator
 
 if TYPE_CHECKING:

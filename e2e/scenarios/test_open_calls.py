@@ -16,10 +16,10 @@ import yaml
 
 from agentscaler_runtime.open_calls import WARM_UP_SECONDS
 from benchmarks.live import keda
-from e2e.scenarios.command_line import agentscaler
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.shell import gated_manifest
-from e2e.scenarios.steps import wait_ready
+from e2e.support.command_line import agentscaler
+from e2e.support.gated import SMALL_GATE
+from e2e.support.shell import gated_manifest
+from e2e.support.steps import wait_ready
 from harness.kind import agents, operator, workload
 from harness.kind.cluster import PROMETHEUS_URL
 from harness.kind.load import PodLoad

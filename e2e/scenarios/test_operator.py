@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 import requests
 
-from e2e.scenarios.sleeping import Sleeper
-from e2e.scenarios.steps import READY_SECONDS, change, other_than_ok, restarts, wait_ready
-from e2e.scenarios.targets import wait, wait_decided
+from e2e.support.sleeping import Sleeper
+from e2e.support.steps import READY_SECONDS, change, other_than_ok, restarts, wait_ready
+from e2e.support.targets import wait, wait_decided
 from harness.kind import artifacts, operator, workload
 from harness.kind.load import PodLoad
 from harness.kind.timeline import Timeline
@@ -22,7 +22,7 @@ from harness.process import wait_until
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from e2e.scenarios.together import Together
+    from e2e.support.together import Together
     from harness.kind.cluster import KindCluster
 
 NAME = "kept"

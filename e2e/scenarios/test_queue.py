@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.scenarios.steps import condition, wait_pods, wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side, with_agents
+from e2e.support.steps import condition, wait_pods, wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side, with_agents
 from harness.kind import agents, workload
 from harness.kind.images import ROOT
 

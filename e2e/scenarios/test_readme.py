@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
-from e2e.scenarios.shell import blocks, gated_manifest
-from e2e.scenarios.targets import wait
+from e2e.support.shell import blocks, gated_manifest
+from e2e.support.targets import wait
 from harness.administrator import is_true
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.steps import other_than_ok, wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import side_by_side
+from e2e.support.steps import other_than_ok, wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import side_by_side
 from harness.administrator import checked
 from harness.kind import workload
 from harness.kind.load import PodLoad

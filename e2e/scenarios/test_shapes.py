@@ -9,11 +9,11 @@ from __future__ import annotations
 from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
-from e2e.scenarios import shapes
-from e2e.scenarios.shapes import Service
-from e2e.scenarios.steps import condition, other_than_ok
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import first_side_by_side
+from e2e.support import shapes
+from e2e.support.shapes import Service
+from e2e.support.steps import condition, other_than_ok
+from e2e.support.targets import wait
+from e2e.support.together import first_side_by_side
 from harness.kind import workload
 from harness.kind.load import PodLoad
 

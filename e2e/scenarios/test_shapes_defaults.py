@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from e2e.scenarios import shapes
+from e2e.support import shapes
 from harness.kind import playground, prometheus_operator, workload
 from harness.kind.lifecycle import kind_cluster
 

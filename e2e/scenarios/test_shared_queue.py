@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.gated import METRICS_PORT, SMALL_GATE
-from e2e.scenarios.gated_agent import RUN_SECONDS, agent
-from e2e.scenarios.mcp_client import McpClient
-from e2e.scenarios.steps import change, condition, other_than_ok, wait_ready
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side, side_by_side, with_agents
+from e2e.support.gated import METRICS_PORT, SMALL_GATE
+from e2e.support.gated_agent import RUN_SECONDS, agent
+from e2e.support.mcp_client import McpClient
+from e2e.support.steps import change, condition, other_than_ok, wait_ready
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side, side_by_side, with_agents
 from harness.kind import agents, operator, workload
 from harness.kind.load import PodLoad
 

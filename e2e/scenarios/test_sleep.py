@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.mcp_client import McpClient
-from e2e.scenarios.sleeping import Sleeper
-from e2e.scenarios.steps import change, condition
-from e2e.scenarios.targets import wait, wait_decided
-from e2e.scenarios.together import long_side_by_side, with_agents
+from e2e.support.mcp_client import McpClient
+from e2e.support.sleeping import Sleeper
+from e2e.support.steps import change, condition
+from e2e.support.targets import wait, wait_decided
+from e2e.support.together import long_side_by_side, with_agents
 from harness.kind import agents
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Any
 import requests
 import yaml
 
-from e2e.scenarios.command_line import agentscaler
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.steps import change, condition, wait_pods
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side
+from e2e.support.command_line import agentscaler
+from e2e.support.gated import SMALL_GATE
+from e2e.support.steps import change, condition, wait_pods
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side
 from harness.kind import workload
 
 if TYPE_CHECKING:

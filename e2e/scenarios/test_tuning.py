@@ -10,11 +10,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.command_line import agentscaler
-from e2e.scenarios.gated import METRICS_PORT, Gated, manifests, under_load, with_agent
-from e2e.scenarios.steps import change
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side, with_agents
+from e2e.support.command_line import agentscaler
+from e2e.support.gated import METRICS_PORT, Gated, manifests, under_load, with_agent
+from e2e.support.steps import change
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side, with_agents
 from harness.kind import agents, workload
 
 if TYPE_CHECKING:

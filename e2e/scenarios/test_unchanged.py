@@ -8,10 +8,10 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.gated import TUNING, Gated, manifests, under_load, with_agent
-from e2e.scenarios.steps import change, other_than_ok
-from e2e.scenarios.targets import wait
-from e2e.scenarios.together import long_side_by_side, with_agents
+from e2e.support.gated import TUNING, Gated, manifests, under_load, with_agent
+from e2e.support.steps import change, other_than_ok
+from e2e.support.targets import wait
+from e2e.support.together import long_side_by_side, with_agents
 from harness.kind import agents, workload
 
 if TYPE_CHECKING:

@@ -8,12 +8,12 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.gated_agent import GATE, agent
-from e2e.scenarios.release import alone, checkout
-from e2e.scenarios.shell import blocks, type_in
-from e2e.scenarios.steps import change, other_than_ok, wait_ready
-from e2e.scenarios.targets import pods_in, wait, wait_decided
+from e2e.support.gated import SMALL_GATE
+from e2e.support.gated_agent import GATE, agent
+from e2e.support.release import alone, checkout
+from e2e.support.shell import blocks, type_in
+from e2e.support.steps import change, other_than_ok, wait_ready
+from e2e.support.targets import pods_in, wait, wait_decided
 from harness.kind import images, operator, workload
 from harness.kind.load import PodLoad
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pytest
 
-from e2e.scenarios import together
-from e2e.scenarios.together import AT_ONCE, Together, side_by_side
+from e2e.support import together
+from e2e.support.together import AT_ONCE, Together, side_by_side
 from harness.kind import artifacts
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from e2e.scenarios.together import Scenario
+    from e2e.support.together import Scenario
     from harness.kind.cluster import KindCluster
 
 

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.scenarios import history
-from e2e.scenarios.steps import wait_pods
+from e2e.support import history
+from e2e.support.steps import wait_pods
 from harness.kind import agents, operator, workload
 from harness.kind.images import ROOT
 from harness.kind.load import PodLoad

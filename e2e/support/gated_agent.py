@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from e2e.scenarios.steps import READY_SECONDS
+from e2e.support.steps import READY_SECONDS
 from harness.kind import workload
 
 PORT = 8000

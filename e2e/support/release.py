@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.targets import wait
+from e2e.support.targets import wait
 from harness.kind import operator
 from harness.kind.images import ROOT
 

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.scenarios import history
-from e2e.scenarios.command_line import agentscaler
-from e2e.scenarios.gated import SMALL_GATE
-from e2e.scenarios.steps import condition, wait_pods
-from e2e.scenarios.targets import wait
+from e2e.support import history
+from e2e.support.command_line import agentscaler
+from e2e.support.gated import SMALL_GATE
+from e2e.support.steps import condition, wait_pods
+from e2e.support.targets import wait
 from harness.kind import operator, workload
 from harness.kind.images import ROOT
 from harness.kind.load import PodLoad

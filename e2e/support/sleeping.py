@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.scenarios.steps import condition
-from e2e.scenarios.targets import standing, wait
+from e2e.support.steps import condition
+from e2e.support.targets import standing, wait
 from harness.administrator import is_true
 from harness.kind import workload
 from harness.kind.images import ROOT

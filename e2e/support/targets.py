@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from e2e.scenarios.steps import POLL_SECONDS, READY_SECONDS
+from e2e.support.steps import POLL_SECONDS, READY_SECONDS
 from harness.kind import operator, workload
 from harness.kind.images import AGENT
 from harness.process import wait_until

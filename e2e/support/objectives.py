@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from e2e.scenarios.steps import condition, restarts, wait_pods
+from e2e.support.steps import condition, restarts, wait_pods
 from harness.kind import operator, workload
 from harness.kind.cluster import NAME_LABEL
 from harness.kind.images import ROOT

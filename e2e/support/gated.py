@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import requests
 
-from e2e.scenarios.steps import restarts, wait_ready
-from e2e.scenarios.targets import wait
+from e2e.support.steps import restarts, wait_ready
+from e2e.support.targets import wait
 from harness.kind import workload
 from harness.kind.agents import PORTS
 from harness.kind.cluster import NAME_LABEL

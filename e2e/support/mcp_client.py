@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from e2e.scenarios.targets import wait
+from e2e.support.targets import wait
 from harness.kind import workload
 
 if TYPE_CHECKING:
