@@ -6,8 +6,8 @@ import pytest
 
 from agentscaler.api import crd
 from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.constraints.guards import priority
-from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.constraints.remedies import REMEDIES
 from agentscaler.core.sizing import other_needs
 from agentscaler.core.sizing.rules import Rule

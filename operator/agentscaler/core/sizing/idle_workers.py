@@ -21,7 +21,7 @@ from statistics import median
 from typing import NamedTuple
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
 from agentscaler.core.estimators.memory.fit import free_bytes
 from agentscaler.core.model.context import DecisionContext

@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.model.decision import Basis, BindingLimit, Step
 from agentscaler.core.model.settings import Breaker, Cache, SettingName, Settings, describe, size_of, with_value
 from agentscaler.core.model.values import replace

@@ -27,7 +27,7 @@ from collections.abc import Iterator
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.settings import SettingName

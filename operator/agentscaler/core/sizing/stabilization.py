@@ -29,7 +29,7 @@ from math import inf
 from operator import attrgetter
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Work

@@ -10,7 +10,7 @@ Example: a service that needs 6 pods and has 2 unavailable replicas gets at leas
 from __future__ import annotations
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.estimators.startup import is_rollout_stalled
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.settings import SettingName

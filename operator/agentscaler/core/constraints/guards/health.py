@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit, no_reduction
+from agentscaler.core.constraints.constraint import Limit, no_reduction
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.demand import queue
 from agentscaler.core.estimators.slo import failing_runs

@@ -19,7 +19,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.estimators.memory import crowding
 from agentscaler.core.estimators.memory.fit import fit, is_memory_fixed
 from agentscaler.core.estimators.memory.leak.kept_pod import fit_of_kept_pod

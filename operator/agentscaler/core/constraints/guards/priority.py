@@ -14,8 +14,8 @@ from collections.abc import Callable, Iterator
 from math import ceil
 
 from agentscaler.core.constraints.causes import Cause
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.constraints.guards import capacity, health, memory, scale_in, spec
-from agentscaler.core.constraints.limits import Limit
 from agentscaler.core.estimators.demand.admission import burst_workers
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.settings import SettingName

@@ -17,7 +17,7 @@ from collections.abc import Iterator
 
 from agentscaler.core.constraints import floor
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.estimators.demand import background, queue, seen_work
 from agentscaler.core.estimators.removal.drain import (
     cut_runs,

@@ -18,7 +18,7 @@ from collections.abc import Iterator
 
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit, no_reduction
+from agentscaler.core.constraints.constraint import Limit, no_reduction
 from agentscaler.core.constraints.schedules import window
 from agentscaler.core.estimators.demand import sleep
 from agentscaler.core.model.context import DecisionContext

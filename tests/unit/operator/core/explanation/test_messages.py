@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.limits import Limit
+from agentscaler.core.constraints.constraint import Limit
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import WorkerPolicy
