@@ -23,9 +23,9 @@ from hack.docstrings import assignments
 
 _DIRECT_DECISIONS: Final = (Rule.STOP, Rule.EDITED_COUNT, Rule.SCALE_TO_ZERO, Rule.UNKNOWN_LOAD, Rule.LEAK_REPLACEMENT)
 _SIZING_LIMITS: Final[Mapping[str, Callable[..., object]]] = {
-    "Idle workers": idle_workers.idle_worker_limits,
+    "Idle workers": idle_workers.idle_worker_constraints,
     "Cautious capacity": replicas.capacity_minimums,
-    "Stabilization": stabilization.limits_for_load,
+    "Stabilization": stabilization.constraints_for_load,
     "Skipped scale-out": replicas.skipped_scale_out,
     "Unavailable replicas": stalled_rollout.make_up_for_unavailable,
 }

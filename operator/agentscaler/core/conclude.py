@@ -71,7 +71,7 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         summary=summary,
         needed=proposal.needed,
         basis=proposal.basis,
-        binding_limits=proposal.binding_limits,
+        binding_constraints=proposal.binding_constraints,
         is_count_requested=_is_count_requested(ctx, proposal) or None,
         from_queue=_follows_queue_totals(ctx) or None,
         work=work,
@@ -98,13 +98,16 @@ def _with_manual_overrides(
 ) -> Proposal:
     """Tell the user if a mode, or another controller such as an HPA, keeps a setting from following the recommendation.
 
-    The *binding limits* are the bounds that have determined a setting, the strongest first. A mode or another
+    The *binding constraints* are the bounds that have determined a setting, the strongest first. A mode or another
     controller overrides them all, so it goes to the front.
     """
-    limits = (*manual_overrides(ctx, recommended, settings, proposal.binding_limits), *proposal.binding_limits)
-    # Users ask about the replicas most often. The sort is stable, so the limits of each setting keep their order.
-    replicas_first = sorted(limits, key=lambda limit: limit.setting is not SettingName.REPLICAS)
-    return replace(proposal, binding_limits=tuple(replicas_first))
+    constraints = (
+        *manual_overrides(ctx, recommended, settings, proposal.binding_constraints),
+        *proposal.binding_constraints,
+    )
+    # Users ask about the replicas most often. The sort is stable, so the constraints of each setting keep their order.
+    replicas_first = sorted(constraints, key=lambda constraint: constraint.setting is not SettingName.REPLICAS)
+    return replace(proposal, binding_constraints=tuple(replicas_first))
 
 
 def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
@@ -113,7 +116,7 @@ def _is_count_requested(ctx: DecisionContext, proposal: Proposal) -> bool:
     # if the user wants no pods: `spec.replicas` is 0, or the Deployment was scaled to zero by hand.
     has_spec_changed = ctx.current != ctx.live and not ctx.is_stopped
     return has_spec_changed or any(
-        limit.cause is Cause.SCHEDULE and limit.max is not None for limit in proposal.applied_limits
+        constraint.cause is Cause.SCHEDULE and constraint.max is not None for constraint in proposal.applied_constraints
     )
 
 

@@ -23,14 +23,14 @@ Terms:
 - A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
 - The *controller state* is what the operator remembers about a service from one decision to the next.
 - A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
-- A *limit* is a lower or upper bound on one setting, with a cause that the user is shown.
+- A *constraint* is a lower or upper bound on one setting, with a cause that the user is shown.
 """
 
 from __future__ import annotations
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.conclude import conclude
-from agentscaler.core.constraints.guards.priority import all_limits
+from agentscaler.core.constraints.guards.priority import all_constraints
 from agentscaler.core.constraints.replica_requests import with_existing_replicas
 from agentscaler.core.constraints.schedules import apply_schedules
 from agentscaler.core.learn import build_context
@@ -43,8 +43,8 @@ from agentscaler.core.model.target import Target
 from agentscaler.core.sizing.breaker import tune_breaker
 from agentscaler.core.sizing.cache import tune_cache
 from agentscaler.core.sizing.edits import apply_edits
-from agentscaler.core.sizing.idle_workers import idle_worker_limits
-from agentscaler.core.sizing.proposal import Proposal, apply_limits
+from agentscaler.core.sizing.idle_workers import idle_worker_constraints
+from agentscaler.core.sizing.proposal import Proposal, apply_constraints
 from agentscaler.core.sizing.replacement import replace_leaking_pod
 from agentscaler.core.sizing.replicas import compute_replicas
 from agentscaler.core.sizing.rules import Rule
@@ -71,20 +71,20 @@ def decide(policy: Policy, target: Target, observation: Observation, state: Cont
         why = "the service is scaled to zero, so tuning stops"
         return conclude(ctx, proposal.set_replicas("zero", Rule.STOP, 0, Reason.SCALED_TO_ZERO, why))
 
-    # Each setting is first sized for the load, and then clamped to these limits, before the next setting uses it.
-    limits = all_limits(ctx)
+    # Each setting is first sized for the load, and then clamped to these constraints, before the next setting uses it.
+    constraints = all_constraints(ctx)
     proposal = apply_edits(ctx, proposal)
 
     proposal = compute_workers(ctx, proposal)
-    proposal = apply_limits(proposal, SettingName.WORKERS, (*idle_worker_limits(ctx, proposal), *limits))
+    proposal = apply_constraints(proposal, SettingName.WORKERS, (*idle_worker_constraints(ctx, proposal), *constraints))
 
     proposal = tune_cache(ctx, proposal)
-    proposal = apply_limits(proposal, SettingName.CACHE, limits)
+    proposal = apply_constraints(proposal, SettingName.CACHE, constraints)
 
     proposal = compute_replicas(ctx, proposal)
     proposal = make_up_for_unavailable(ctx, proposal)
-    proposal = apply_limits(proposal, SettingName.REPLICAS, limits)
-    # This comes after the limits, because a replacement must not wait for the rules that keep pods for the load.
+    proposal = apply_constraints(proposal, SettingName.REPLICAS, constraints)
+    # This comes after the constraints, because a replacement must not wait for the rules that keep pods for the load.
     ctx, proposal = replace_leaking_pod(ctx, proposal)
 
     proposal = tune_breaker(ctx, proposal)

@@ -214,5 +214,7 @@ def _signature(record: DecisionRecord) -> tuple[Any, ...]:
     """Return the values whose change makes a record worth retaining, even if no setting changes."""
     decision = record.decision
     conditions = tuple((each.type, each.status, each.reason) for each in decision.conditions)
-    cause = decision.binding_limits[0].limit if decision.binding_limits else None  # several causes share one reason
+    cause = (
+        decision.binding_constraints[0].limit if decision.binding_constraints else None
+    )  # several causes share one reason
     return record.uid, record.generation, decision.reason, cause, conditions, bool(record.held)

@@ -31,8 +31,8 @@ def of_record(record: DecisionRecord) -> Overview:
     constraint = None
     if record.held:
         constraint = f"replicas not applied: {record.held}"
-    elif decision.binding_limits:
-        first = decision.binding_limits[0]
+    elif decision.binding_constraints:
+        first = decision.binding_constraints[0]
         constraint = f"{first.setting.value} held by {first.limit}: {first.message}"
     pods, target = record.target.ready_replicas, record.policy.replicas.external_target
     return Overview(decision.diagnosis.value, *_load(values, pods, decision.current.workers, target), constraint)

@@ -27,7 +27,7 @@ def test_only_a_service_with_extra_pods_and_unseen_calls_gets_the_remedy():
     def advice(rate, calling):
         agent = Agent(seconds=900, timeout=4000, calling=calling)
         decision = Service(agent, rate=lambda _: rate, pods=1, step=1.0).run(300).last
-        return dict(unseen_calls_rows(decision.state.capacity, {each.limit for each in decision.binding_limits}))
+        return dict(unseen_calls_rows(decision.state.capacity, {each.limit for each in decision.binding_constraints}))
 
     assert "spec.gate.providers" in advice(0.2, 0.0)["Extra pods"]
     assert advice(0.2, 0.9) == advice(0.005, 0.0) == {}

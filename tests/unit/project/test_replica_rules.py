@@ -6,7 +6,7 @@ import pytest
 
 from agentscaler.api import crd
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.constraints.guards import priority
 from agentscaler.core.constraints.remedies import REMEDIES
 from agentscaler.core.sizing import other_needs
@@ -35,7 +35,7 @@ def test_the_page_has_the_order_of_the_code(monkeypatch):
 
 def test_a_guard_without_a_purpose_fails_the_check(monkeypatch):
     def undescribed(_ctx):
-        yield Limit(Cause.MINIMUM, min=1)
+        yield Constraint(Cause.MINIMUM, min=1)
 
     monkeypatch.setattr(priority, "GUARDS", (*priority.GUARDS, undescribed))
     with pytest.raises(ValueError, match="undescribed needs a docstring"):

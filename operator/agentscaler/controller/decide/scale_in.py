@@ -35,7 +35,9 @@ def check(inputs: Inputs, delivered: Delivered) -> tuple[Cause | None, Removal |
 
 def removal_hold(decision: Decision) -> Cause | None:
     """Return the constraint on the order of removal that binds the decision, if there is one."""
-    return next((_REMOVAL_HOLDS[each.limit] for each in decision.binding_limits if each.limit in _REMOVAL_HOLDS), None)
+    return next(
+        (_REMOVAL_HOLDS[each.limit] for each in decision.binding_constraints if each.limit in _REMOVAL_HOLDS), None
+    )
 
 
 def _waits_for_workers(inputs: Inputs, delivered: Delivered) -> bool:

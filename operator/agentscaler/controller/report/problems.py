@@ -33,10 +33,10 @@ def _at_maximum(inputs: Inputs) -> Iterator[ObjectProblem]:
     if inputs.decision is None:
         return
     needed, replicas = inputs.decision.needed or 0, inputs.live_replicas or 0
-    for limit in inputs.decision.binding_limits:
-        is_bound = limit.setting is SettingName.REPLICAS and limit.reason in {Reason.BOUNDED_MAX, Reason.SCHEDULED}
-        if is_bound and replicas >= limit.value < needed:
-            yield ObjectProblem(ProblemKind.AT_MAXIMUM, limit.reason)
+    for binding in inputs.decision.binding_constraints:
+        is_bound = binding.setting is SettingName.REPLICAS and binding.reason in {Reason.BOUNDED_MAX, Reason.SCHEDULED}
+        if is_bound and replicas >= binding.value < needed:
+            yield ObjectProblem(ProblemKind.AT_MAXIMUM, binding.reason)
 
 
 def _oom_kills(inputs: Inputs) -> Iterator[ObjectProblem]:

@@ -65,7 +65,7 @@ def is_void(record: Mapping[str, Any], inputs: Inputs) -> bool:
 
 def _is_lasting(decision: Decision) -> bool:
     # A service reaches and leaves the minimum of its spec with the load, and the user expects that.
-    is_at_minimum = any(each.limit == Cause.MINIMUM.label for each in decision.binding_limits[:1])
+    is_at_minimum = any(each.limit == Cause.MINIMUM.label for each in decision.binding_constraints[:1])
     return decision.reason in LASTING_HOLDS and not (decision.reason is Reason.BOUNDED_MIN and is_at_minimum)
 
 

@@ -1,9 +1,9 @@
-"""A *limit*: a lower or upper bound on one setting, with the cause that the user is shown.
+"""A *constraint*: a lower or upper bound on one setting, with the cause that the user is shown.
 
-The operator first computes what the load needs, and then applies the limits in order (see `sizing.proposal`). Because
-each limit has a cause, `agentscaler explain` can say why a setting differs from what the load needs.
+The operator first computes what the load needs, and then applies the constraints in order (see `sizing.proposal`).
+Because each constraint has a cause, `agentscaler explain` can say why a setting differs from what the load needs.
 
-Example: `Limit(Cause.MAXIMUM, max=10)` lowers 12 replicas to 10, and the user reads "the maximum is 10".
+Example: `Constraint(Cause.MAXIMUM, max=10)` lowers 12 replicas to 10, and the user reads "the maximum is 10".
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from agentscaler.core.model.settings import SettingName, in_mebibytes
 from agentscaler.core.model.wording import pluralized
 
 
-class Limit(NamedTuple):
+class Constraint(NamedTuple):
     """A bound on replicas, workers or cache size. The circuit breaker is bounded only by the user's ranges."""
 
     cause: Cause
@@ -30,7 +30,7 @@ class Limit(NamedTuple):
     numbers: Mapping[str, object] = {}
     """Values for the placeholders in the cause's texts, in addition to `min` and `max`."""
     reported: bool = False
-    """Whether the ScalingLimited condition reports this limit when it changes a value."""
+    """Whether the ScalingLimited condition reports this constraint when it changes a value."""
 
     @property
     def why(self) -> str:
@@ -47,7 +47,7 @@ class Limit(NamedTuple):
         return pluralized(template.format(min=format_bound(self.min), max=format_bound(self.max), **self.numbers))
 
 
-def no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iterator[Limit]:
+def no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iterator[Constraint]:
     """Forbid reducing replicas and workers. The cache may still shrink, because that interrupts no run."""
-    yield Limit(cause, min=ctx.current.replicas, numbers=numbers)
-    yield Limit(cause, min=ctx.current.workers, setting=SettingName.WORKERS, numbers=numbers)
+    yield Constraint(cause, min=ctx.current.replicas, numbers=numbers)
+    yield Constraint(cause, min=ctx.current.workers, setting=SettingName.WORKERS, numbers=numbers)

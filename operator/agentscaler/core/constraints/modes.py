@@ -21,7 +21,7 @@ from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.ranges import map_values
 from agentscaler.core.estimators.demand import sleep
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.decision import BindingLimit
+from agentscaler.core.model.decision import BindingConstraint
 from agentscaler.core.model.policy import Mode, Range
 from agentscaler.core.model.settings import SettingName, Settings, size_of
 from agentscaler.core.model.values import replace
@@ -101,12 +101,12 @@ def _capped(live_value: int | None, maximum: int) -> int | None:
 
 
 def manual_overrides(
-    ctx: DecisionContext, recommended: Settings, applied: Settings, binding_limits: tuple[BindingLimit, ...]
-) -> Iterator[BindingLimit]:
+    ctx: DecisionContext, recommended: Settings, applied: Settings, binding_constraints: tuple[BindingConstraint, ...]
+) -> Iterator[BindingConstraint]:
     """Yield the modes and the conflict that keep the replicas or the workers from following the recommendation.
 
     A mode or a conflict overrides all other bounds on a setting. The user is therefore told about it even if one of the
-    `binding_limits`, the bounds that have determined the recommendation, happens to give the same value.
+    `binding_constraints`, the bounds that have determined the recommendation, happens to give the same value.
     """
     modes = {SettingName.REPLICAS: ctx.policy.replicas.mode, SettingName.WORKERS: ctx.policy.workers.mode}
     for setting, mode in modes.items():
@@ -117,6 +117,6 @@ def manual_overrides(
         else:
             continue
         value = size_of(applied, setting)
-        is_limited = any(limit.setting is setting for limit in binding_limits)
-        if value is not None and (is_limited or value != size_of(recommended, setting)):
-            yield BindingLimit(setting, cause.label, value, cause.reason, cause.clause.format(mode=mode))
+        is_constrained = any(constraint.setting is setting for constraint in binding_constraints)
+        if value is not None and (is_constrained or value != size_of(recommended, setting)):
+            yield BindingConstraint(setting, cause.label, value, cause.reason, cause.clause.format(mode=mode))

@@ -1,8 +1,8 @@
-"""What the user can do about each cause of a limit.
+"""What the user can do about each cause of a constraint.
 
-A *limit* is a lower or upper bound on one setting, and its *cause* says why it exists. `agentscaler explain` prints the
-remedy for the limit that determines the replica count. docs/reference/replica-rules.md lists all of them, and `make
-check` fails if a cause has none.
+A *constraint* is a lower or upper bound on one setting, and its *cause* says why it exists. `agentscaler explain`
+prints the remedy for the constraint that determines the replica count. docs/reference/replica-rules.md lists all of
+them, and `make check` fails if a cause has none.
 
 Example: the load needs 12 replicas, and the maximum is 10. The user reads "Raise spec.tuning.replicas.max."
 """

@@ -10,7 +10,7 @@ message causes a write to the API server.
 Terms:
 
 - A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
-- A *limit* is a lower or upper bound on one setting, with a cause that the user is shown.
+- A *constraint* is a lower or upper bound on one setting, with a cause that the user is shown.
 - Each setting has a *mode*. In Auto mode, the operator applies the value that it computes. In Recommend mode, it only
   reports that value. In Off mode, it does not tune the setting.
 - A service *sleeps* if it has no pods while it is unused, and gets one when a request arrives.
@@ -116,7 +116,7 @@ def _scaling_active_while_idle(ctx: DecisionContext) -> Condition:
 def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: ControllerState) -> Condition:
     """Return the ScalingLimited condition, which says whether something that the user can change restricts scaling.
 
-    A lasting cause comes first. Otherwise the condition names the limit of the highest priority that has changed a
+    A lasting cause comes first. Otherwise the condition names the constraint of the highest priority that has changed a
     value in this decision and is marked as `reported`. Routine delays, such as the stabilization window, are not
     marked.
     """
@@ -124,9 +124,10 @@ def _scaling_limited(ctx: DecisionContext, proposal: Proposal, state: Controller
     cause = _persistent_cause(ctx, state)
     if cause is not None:
         return Condition(kind, True, cause.reason, cause.message)
-    for limit in reversed(proposal.applied_limits):  # A limit that was applied later has the higher priority.
-        if limit.reported:
-            return Condition(kind, True, limit.cause.reason, limit.condition)
+    # A constraint that was applied later has the higher priority.
+    for constraint in reversed(proposal.applied_constraints):
+        if constraint.reported:
+            return Condition(kind, True, constraint.cause.reason, constraint.condition)
     why = "No maximum or policy limits scaling. If there are more pods than expected, `agentscaler explain` shows why."
     return Condition(kind, False, Reason.WITHIN_RANGE, why)
 

@@ -1,7 +1,7 @@
 """The reason of a decision, and the sentence that summarizes it.
 
 The *reason* is one word, which `kubectl get agd` shows. The *summary* lists the changes and then their causes. Without
-a change, it gives the diagnosis and the binding limit. For example:
+a change, it gives the diagnosis and the binding constraint. For example:
 
     workers 20 -> 30: a pod has room for 30 concurrent runs
     no change: capacity exceeds the load; the minimum is 3
@@ -9,7 +9,7 @@ a change, it gives the diagnosis and the binding limit. For example:
 Terms:
 
 - A *proposal* is a decision in progress: the settings chosen so far, with the reason for each change.
-- The *binding limit* of a setting is the lower or upper bound that has determined its final value.
+- The *binding constraint* of a setting is the lower or upper bound that has determined its final value.
 - A *step* is one change to a setting in the proposal. A setting can have several, such as 5 to 15 replicas for the
   load, and then 15 to 10 for the user's maximum.
 - The *diagnosis* is one word for the state of the service, such as Steady or Oversized.
@@ -105,8 +105,8 @@ def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Dia
     if not settings.replicas:
         return f"{NO_CHANGE}: the service is scaled to zero"
     summary = f"{NO_CHANGE}: {NO_CHANGE_SUMMARIES[diagnosis]}"
-    if proposal.binding_limits:
-        summary += f"; {proposal.binding_limits[0].message}"
+    if proposal.binding_constraints:
+        summary += f"; {proposal.binding_constraints[0].message}"
     return summary
 
 
@@ -130,6 +130,6 @@ def _reason_for_no_change(ctx: DecisionContext, proposal: Proposal, diagnosis: D
         return Reason.SHARED_BOTTLENECK
     if diagnosis is Diagnosis.DEPENDENCY_BOUND:
         return Reason.HOLDING_DEPENDENCY
-    if proposal.binding_limits:
-        return proposal.binding_limits[0].reason
+    if proposal.binding_constraints:
+        return proposal.binding_constraints[0].reason
     return Reason.OBJECTIVE_MISSED if misses.missed(ctx) else Reason.STEADY

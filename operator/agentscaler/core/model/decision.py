@@ -61,7 +61,7 @@ class Step:
     """One change to a proposed setting. The steps of a decision show how each setting got its value."""
 
     rule: str
-    """The name of the rule or limit that made the change."""
+    """The name of the rule or constraint that made the change."""
     setting: SettingName
     """The setting that changed."""
     before: int | str | None
@@ -74,7 +74,7 @@ class Step:
 
 
 @dataclass(frozen=True, slots=True)
-class BindingLimit:
+class BindingConstraint:
     """A constraint that holds a setting away from what the load needs."""
 
     setting: SettingName
@@ -130,7 +130,7 @@ class Decision:
     """The replicas that an HPA targeting 70 % busy workers would request. It is for comparison only."""
     needed: int | None = None
     """The replicas that the load needs before any constraint applies; None if that is unknown."""
-    binding_limits: tuple[BindingLimit, ...] = ()
+    binding_constraints: tuple[BindingConstraint, ...] = ()
     """For each setting, the constraint that determines its value, followed by those that would do so without it."""
     is_count_requested: bool | None = None
     """True if the user requested this count, by `spec.replicas` or a schedule, and it does not follow from load."""

@@ -21,7 +21,7 @@ from statistics import median
 from typing import NamedTuple
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS
 from agentscaler.core.estimators.memory.fit import free_bytes
 from agentscaler.core.model.context import DecisionContext
@@ -47,7 +47,7 @@ class _WorkerDemand(NamedTuple):
     """The workers that cover the peak and a multiple of the usual load."""
 
 
-def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Limit]:
+def idle_worker_constraints(ctx: DecisionContext, proposal: Proposal) -> Iterator[Constraint]:
     """Remove the workers that the load does not need, if they would take the memory of a cache in use.
 
     The steps are to find the bytes that the cache needs, then the fewest workers that the load needs, and then the most
@@ -71,7 +71,8 @@ def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Lim
     if new_size:
         cache_bytes = new_size
     # A pod gives up workers only if the cache is about to get a new size. Otherwise it keeps its current workers, and
-    # the limit only keeps them from growing. If the peak load exceeds the current workers, they may grow to that need.
+    # the constraint only keeps them from growing. If the peak load exceeds the current workers, they may grow to that
+    # need.
     keeps_current_workers = not new_size and demand.peak_runs <= current_workers
     fewest_workers = current_workers if keeps_current_workers else demand.workers
     if proposed_workers < fewest_workers:  # The proposal has no workers to spare.
@@ -83,7 +84,7 @@ def idle_worker_limits(ctx: DecisionContext, proposal: Proposal) -> Iterator[Lim
     is_small_gain = current_workers < maximum < min(proposed_workers, (1.0 + MIN_CHANGE) * current_workers)
     if is_small_gain and current_workers >= fewest_workers:
         maximum = current_workers
-    yield Limit(Cause.IDLE_WORKERS, max=maximum, setting=SettingName.WORKERS)
+    yield Constraint(Cause.IDLE_WORKERS, max=maximum, setting=SettingName.WORKERS)
 
 
 def _can_trade_workers_for_cache(ctx: DecisionContext) -> bool:

@@ -261,7 +261,7 @@ def _describe_leak(replacement: Replacement) -> str:
 def override_replicas(proposal: Proposal, replicas: int, why: str) -> Proposal:
     """Set the replicas for a replacement, and make that the only explanation of the count.
 
-    A proposal lists the *steps* that have changed each setting, and the limits that have bound it. Those of the
+    A proposal lists the *steps* that have changed each setting, and the constraints that have bound it. Those of the
     replicas no longer explain the count, so they are dropped. The count is first put back to its value before the first
     step, so that the user reads one change from the live count to the new one.
     """
@@ -273,7 +273,9 @@ def override_replicas(proposal: Proposal, replicas: int, why: str) -> Proposal:
         proposal,
         settings=settings,
         steps=tuple(step for step in proposal.steps if step.setting is not SettingName.REPLICAS),
-        binding_limits=tuple(limit for limit in proposal.binding_limits if limit.setting is not SettingName.REPLICAS),
+        binding_constraints=tuple(
+            constraint for constraint in proposal.binding_constraints if constraint.setting is not SettingName.REPLICAS
+        ),
     )
     return without_replica_steps.set_replicas(
         "replace-leaking-pod", Rule.LEAK_REPLACEMENT, replicas, Reason.MEMORY_LEAK, why

@@ -16,7 +16,7 @@ zero, which `scale_to_zero` handles.
 Terms:
 
 - The *need* is the number of replicas that the service requires now, before any bound or delay applies.
-- A *limit* is a lower or upper bound on one setting, with a cause that the user is shown.
+- A *constraint* is a lower or upper bound on one setting, with a cause that the user is shown.
 - *External demand* is work that the pods' running and queued runs do not include, such as jobs that wait in a message
   broker.
 """
@@ -27,7 +27,7 @@ from collections.abc import Iterator
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.estimators.concurrency.capacity import trusted_runs
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.settings import SettingName
@@ -44,7 +44,7 @@ LOAD_RULES = (Rule.LOAD, Rule.EXTERNAL_DEMAND, Rule.WAKE, Rule.BACKGROUND_RUNS)
 
 
 def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Propose the replicas that the forecast load needs, and the low-priority limits that stabilize the count."""
+    """Propose the replicas that the forecast load needs, and the low-priority constraints that stabilize the count."""
     current = ctx.current.replicas
     # If the user has just changed `spec.replicas`, `current` is that new count, and scaling continues from there.
     # Otherwise the proposal has this value already, and the call changes nothing.
@@ -69,8 +69,8 @@ def compute_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
 
 def _size_for_queue(ctx: DecisionContext, proposal: Proposal, external: Need) -> Proposal:
     """Follow the broker's queue alone, because the pods export no runs."""
-    limits = tuple(stabilization.limits_for_queue(ctx, external.replicas))
-    proposal = replace(proposal, needed=external.replicas, limits=limits)
+    constraints = tuple(stabilization.constraints_for_queue(ctx, external.replicas))
+    proposal = replace(proposal, needed=external.replicas, constraints=constraints)
     return proposal.set_replicas("plan", Rule.EXTERNAL_DEMAND, external.replicas, Reason.EXTERNAL_DEMAND, external.why)
 
 
@@ -87,10 +87,10 @@ def _size_for_unknown_load(ctx: DecisionContext, proposal: Proposal, external: N
 
 
 def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: Forecast, external: Need) -> Proposal:
-    """Propose the highest of all needs, with the limits that raise it further or delay the change.
+    """Propose the highest of all needs, with the constraints that raise it further or delay the change.
 
-    The proposed value is the plain need. Everything that moves the count away from it is a limit, which `decide`
-    applies afterwards. In the module's example with 13 pods, the proposed value is 15, and the limit `STILL_FITS`
+    The proposed value is the plain need. Everything that moves the count away from it is a constraint, which `decide`
+    applies afterwards. In the module's example with 13 pods, the proposed value is 15, and the constraint `STILL_FITS`
     returns it to 13.
     """
     load_need = _load_need(ctx, forecast, external, proposal.settings.workers)
@@ -104,14 +104,16 @@ def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: Forecast,
     # runs that it is known or assumed to serve at full speed, its *trusted runs*.
     for_planned_runs = replicas_for(forecast.slots, forecast.planned_runs_per_pod)
     for_trusted_runs = trusted_replicas(ctx, headroom.turnover(ctx))
-    limits = capacity_minimums(ctx, forecast.planned_runs_per_pod, for_planned_runs, for_trusted_runs)
+    constraints = capacity_minimums(ctx, forecast.planned_runs_per_pod, for_planned_runs, for_trusted_runs)
 
     need_with_minimums = max(need.replicas, for_planned_runs, for_trusted_runs)
-    limits += stabilization.limits_for_load(ctx, forecast.work, need_with_minimums, forecast.planned_runs_per_pod)
+    constraints += stabilization.constraints_for_load(
+        ctx, forecast.work, need_with_minimums, forecast.planned_runs_per_pod
+    )
     highest_other_need = max(external.replicas, for_trusted_runs, *(other.replicas for other in further_needs.values()))
-    limits += skipped_scale_out(ctx, forecast, highest_other_need)
+    constraints += skipped_scale_out(ctx, forecast, highest_other_need)
 
-    proposal = replace(proposal, needed=need.replicas, limits=tuple(limits))
+    proposal = replace(proposal, needed=need.replicas, constraints=tuple(constraints))
     return proposal.set_replicas("plan", rule, need.replicas, need.reason, need.why)
 
 
@@ -146,18 +148,18 @@ def _load_need(ctx: DecisionContext, forecast: Forecast, external: Need, workers
     return Need(replicas, external.reason, why)
 
 
-def skipped_scale_out(ctx: DecisionContext, forecast: Forecast, highest_other_need: int) -> Iterator[Limit]:
+def skipped_scale_out(ctx: DecisionContext, forecast: Forecast, highest_other_need: int) -> Iterator[Constraint]:
     """Skip a scale-out while the pods lack only their headroom for random variation."""
     current = ctx.current.replicas
     # With the user's `behavior`, its tolerance decides instead which scale-outs are too small.
     may_skip_scale_out = current > 0 and ctx.policy.replicas.behavior is None
     if may_skip_scale_out and highest_other_need <= current and load_still_fits(ctx, forecast):
-        yield Limit(Cause.STILL_FITS, max=current)
+        yield Constraint(Cause.STILL_FITS, max=current)
 
 
 def capacity_minimums(
     ctx: DecisionContext, planned_runs_per_pod: int, for_planned_runs: int, for_trusted_runs: int
-) -> list[Limit]:
+) -> list[Constraint]:
     """Keep enough pods that each has memory for a large run, and no more runs than it is known or assumed to serve.
 
     These counts are lower bounds instead of needs, so that `agentscaler explain` can name the cause of each.
@@ -169,6 +171,6 @@ def capacity_minimums(
     # Without those counters, the planned runs are capped at the trusted runs too. Below that, memory is the cause.
     planned_cause = Cause.RARE_RUN if planned_runs_per_pod < trusted_runs_per_pod else lack_of_proof
     return [
-        Limit(planned_cause, min=for_planned_runs, numbers={"runs": planned_runs_per_pod}),
-        Limit(lack_of_proof, min=for_trusted_runs, numbers={"runs": trusted_runs_per_pod}),
+        Constraint(planned_cause, min=for_planned_runs, numbers={"runs": planned_runs_per_pod}),
+        Constraint(lack_of_proof, min=for_trusted_runs, numbers={"runs": trusted_runs_per_pod}),
     ]

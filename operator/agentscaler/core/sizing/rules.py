@@ -1,8 +1,8 @@
 """The rules that set the replica count, in the words that the user reads.
 
-A *limit* only bounds the count, and has its texts in `constraints.causes` and `constraints.remedies`. This file has the
-texts of all other rules, and no logic. docs/reference/replica-rules.md is generated from both kinds, and `make check`
-fails if that page omits a rule.
+A *constraint* only bounds the count, and has its texts in `constraints.causes` and `constraints.remedies`. This file
+has the texts of all other rules, and no logic. docs/reference/replica-rules.md is generated from both kinds, and `make
+check` fails if that page omits a rule.
 
 Example: a broker holds 50 jobs, and a pod handles 10. The rule `external-demand` proposes 5 replicas. The user can
 change that with `targetPerReplica`.

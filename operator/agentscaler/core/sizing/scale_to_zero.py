@@ -22,7 +22,7 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing.proposal import Proposal
 from agentscaler.core.sizing.rules import Rule
-from agentscaler.core.sizing.stabilization import limits_for_queue
+from agentscaler.core.sizing.stabilization import constraints_for_queue
 
 _RULE = "rest"
 """The label of this change in `explain` and in decision records. It is unrelated to the package `core.rest`."""
@@ -36,14 +36,14 @@ def needs_no_pods(ctx: DecisionContext) -> bool:
 
 
 def propose_zero_replicas(ctx: DecisionContext, proposal: Proposal) -> Proposal:
-    """Propose no replicas, with the stabilization limits that may still delay the scale-in."""
+    """Propose no replicas, with the stabilization constraints that may still delay the scale-in."""
     sleep_policy = ctx.policy.replicas.sleep
     if sleep_policy is not None:  # The idle time has already passed, so no window applies.
         why = f"the service was unused for {sleep_policy.idle_seconds} s"
         return replace(proposal, needed=0).set_replicas(_RULE, Rule.SCALE_TO_ZERO, 0, Reason.IDLE, why)
 
-    limits = tuple(limits_for_queue(ctx, need=0)) if _waits_for_stabilization_window(ctx) else ()
-    proposal = replace(proposal, needed=0, limits=limits)
+    constraints = tuple(constraints_for_queue(ctx, need=0)) if _waits_for_stabilization_window(ctx) else ()
+    proposal = replace(proposal, needed=0, constraints=constraints)
     is_queue_worker_with_zero_minimum = queue.idles(ctx)
     if is_queue_worker_with_zero_minimum:
         return proposal.set_replicas(_RULE, Rule.SCALE_TO_ZERO, 0, Reason.IDLE, "the queue is empty")

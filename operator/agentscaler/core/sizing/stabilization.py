@@ -8,8 +8,9 @@ Unless the user sets the HPA's field `behavior`, a scale-in also leaves more hea
 standard deviations of the load instead of one. For runs that arrive at random, one standard deviation is the square
 root of their number.
 
-The functions here do not change the count themselves. They yield *limits*: lower or upper bounds with a cause, which
-`agentscaler explain` can show. Every rule in `constraints.guards` overrides them. `history` records the past needs.
+The functions here do not change the count themselves. They yield *constraints*: lower or upper bounds with a cause,
+which `agentscaler explain` can show. Every rule in `constraints.guards` overrides them. `history` records the past
+needs.
 
 Example: 20 pods are planned for 8 runs each, and the load has fallen to 40 short runs. Two minutes ago it needed 113
 slots, or 15 pods. The window of 3 minutes keeps those, and sqrt(113) = 11 more slots make it 16 pods.
@@ -29,7 +30,7 @@ from math import inf
 from operator import attrgetter
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Work
@@ -45,7 +46,7 @@ _sample_time = attrgetter("at")
 _sample_value = attrgetter("value")
 
 
-def limits_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Limit]:
+def constraints_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Constraint]:
     """Keep the count from following every change in the load.
 
     In the module's example, the need is 7 pods. The window raises it to 15, and the headroom of a scale-in to 16. If
@@ -68,24 +69,24 @@ def limits_for_load(ctx: DecisionContext, work: Work, need: int, runs_per_pod: i
     if stabilized != need:
         # If the window would allow a scale-in, only the long queue keeps the pods, so the user is told that.
         cause = Cause.WAITING_RUNS if window_allows_scale_in and work.surge else Cause.RECENT_WORK
-        yield _window_limit(ctx, cause, need, stabilized, windows)
+        yield _window_constraint(ctx, cause, need, stabilized, windows)
 
     # A scale-in leaves a second standard deviation free, so that random variation does not bring the pods back.
     if stabilized < current:
         with_headroom = replicas_to_keep(ctx, windows.scale_in_seconds, runs_per_pod)
         if with_headroom > stabilized:
             stabilized = with_headroom
-            yield Limit(Cause.SPARE_SLOTS, min=stabilized)
+            yield Constraint(Cause.SPARE_SLOTS, min=stabilized)
 
     if is_within_tolerance(ctx, stabilized):
-        yield Limit(Cause.SMALL_CHANGE, min=current, max=current)
-    yield from _limit_for_pending_pods(ctx, work, need, runs_per_pod)
+        yield Constraint(Cause.SMALL_CHANGE, min=current, max=current)
+    yield from _constraint_for_pending_pods(ctx, work, need, runs_per_pod)
 
 
-def limits_for_queue(ctx: DecisionContext, need: int) -> Iterator[Limit]:
+def constraints_for_queue(ctx: DecisionContext, need: int) -> Iterator[Constraint]:
     """Yield the window and the tolerance for a service that is sized by the jobs in a message broker.
 
-    Such a need has no headroom. `scale_to_zero` also uses these limits to delay the removal of the last pod.
+    Such a need has no headroom. `scale_to_zero` also uses these constraints to delay the removal of the last pod.
     """
     current = ctx.current.replicas
     if not current:  # A service without pods starts at once.
@@ -101,9 +102,9 @@ def limits_for_queue(ctx: DecisionContext, need: int) -> Iterator[Limit]:
         recent_needs = [replicas_for(sample.value, runs_per_pod, minimum=0) for sample in recent_slots]
         stabilized = max(min([need, *recent_needs]), current)
     if stabilized != need:
-        yield _window_limit(ctx, Cause.RECENT_WORK, need, stabilized, windows)
+        yield _window_constraint(ctx, Cause.RECENT_WORK, need, stabilized, windows)
     if stabilized and is_within_tolerance(ctx, stabilized):  # No tolerance prevents a scale-in to zero.
-        yield Limit(Cause.SMALL_CHANGE, min=current, max=current)
+        yield Constraint(Cause.SMALL_CHANGE, min=current, max=current)
 
 
 def slots_within(ctx: DecisionContext, seconds: float) -> tuple[Sample, ...]:
@@ -139,13 +140,15 @@ def _highest_need(ctx: DecisionContext, need: int, runs_per_pod: int, seconds: f
     return max(need, for_slots, *counted_in_pods)
 
 
-def _window_limit(ctx: DecisionContext, cause: Cause, need: int, stabilized: int, windows: Windows) -> Limit:
-    """Return the limit that fixes the count at `stabilized`. Its message names the window that applies."""
+def _window_constraint(ctx: DecisionContext, cause: Cause, need: int, stabilized: int, windows: Windows) -> Constraint:
+    """Return the constraint that fixes the count at `stabilized`. Its message names the window that applies."""
     seconds = windows.scale_in_seconds if need < ctx.current.replicas else windows.scale_out_seconds
-    return Limit(cause, min=stabilized, max=stabilized, numbers={"seconds": seconds})
+    return Constraint(cause, min=stabilized, max=stabilized, numbers={"seconds": seconds})
 
 
-def _limit_for_pending_pods(ctx: DecisionContext, work: Work, need: int, runs_per_pod: int) -> Iterator[Limit]:
+def _constraint_for_pending_pods(
+    ctx: DecisionContext, work: Work, need: int, runs_per_pod: int
+) -> Iterator[Constraint]:
     """Drop unschedulable pods that the last minute did not need.
 
     The window keeps pods for the next burst, but a pod without a node could not serve that burst. This exception to the
@@ -156,4 +159,4 @@ def _limit_for_pending_pods(ctx: DecisionContext, work: Work, need: int, runs_pe
     pending_pods = sum(pod.problem.startswith("Unschedulable") for pod in starting_pods(ctx))
     if pending_pods:
         recent_need = _highest_need(ctx, need, runs_per_pod, RATE_SECONDS)
-        yield Limit(Cause.PENDING_PODS, max=max(ctx.current.replicas - pending_pods, recent_need))
+        yield Constraint(Cause.PENDING_PODS, max=max(ctx.current.replicas - pending_pods, recent_need))

@@ -10,12 +10,12 @@ Example: a service that needs 6 pods and has 2 unavailable replicas gets at leas
 from __future__ import annotations
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.estimators.startup import is_rollout_stalled
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.values import replace
-from agentscaler.core.sizing.proposal import Proposal, apply_limits
+from agentscaler.core.sizing.proposal import Proposal, apply_constraints
 
 
 def make_up_for_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposal:
@@ -26,14 +26,14 @@ def make_up_for_unavailable(ctx: DecisionContext, proposal: Proposal) -> Proposa
     need = max(proposal.needed or 0, ctx.policy.replicas.min)
 
     # A scale-in keeps the pods that the stabilization window would keep, plus the unavailable replicas. The proposal
-    # carries that window as a limit of its own, so applying no further limits gives the stabilized count.
-    with_own_limits = apply_limits(proposal, SettingName.REPLICAS, limits=())
-    stabilized = max(with_own_limits.settings.replicas, need)
+    # carries that window as a constraint of its own, so applying no further constraints gives the stabilized count.
+    with_own_constraints = apply_constraints(proposal, SettingName.REPLICAS, constraints=())
+    stabilized = max(with_own_constraints.settings.replicas, need)
     scale_in_minimum = min(stabilized + unavailable, ctx.current.replicas)
 
     # Pods that are still starting are unavailable too, so each scale-out would justify the next one. A scale-out
     # therefore goes to at most twice the need.
     scale_out_minimum = need + min(unavailable, need)
 
-    limit = Limit(Cause.STALLED_ROLLOUT, min=max(scale_in_minimum, scale_out_minimum))
-    return replace(proposal, limits=(*proposal.limits, limit))
+    constraint = Constraint(Cause.STALLED_ROLLOUT, min=max(scale_in_minimum, scale_out_minimum))
+    return replace(proposal, constraints=(*proposal.constraints, constraint))

@@ -86,7 +86,7 @@ async def quiet(stage: Stage, replicas: int) -> None:
 def assert_held_by(stage: Stage, cause: str, size: int) -> None:
     """The latest decision keeps the replicas, names the cause, and is reproduced from its record."""
     record = from_json(stage.records.of(stage.namespace, "one")[-1])
-    assert (record.decision.settings.replicas, record.decision.binding_limits[0].limit, record.held) == (
+    assert (record.decision.settings.replicas, record.decision.binding_constraints[0].limit, record.held) == (
         size,
         cause,
         "",

@@ -51,7 +51,8 @@ async def until_held(stage: Stage, label: str) -> str:
     def held() -> Any:
         records = [from_json(each) for each in stage.records.of(stage.namespace, "one")][-1:]
         return next(
-            (each for each in records if [kept.limit for kept in each.decision.binding_limits][:1] == [label]), None
+            (each for each in records if [kept.limit for kept in each.decision.binding_constraints][:1] == [label]),
+            None,
         )
 
     record = await stage.until(held, f"the constraint {label}")

@@ -16,7 +16,7 @@ from agentscaler.controller.tracked_object import WorkItem
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import Cohort, Level
-from agentscaler.core.model.decision import BindingLimit
+from agentscaler.core.model.decision import BindingConstraint
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.state import ControllerState
@@ -77,8 +77,10 @@ def test_unchanged_passes_are_not_retained_but_the_latest_is_shown() -> None:
 
 def test_new_cause_with_the_same_reason_is_retained() -> None:
     def held_by(cause: Cause) -> DecisionRecord:
-        made, kept = record(), BindingLimit(SettingName.REPLICAS, cause.label, 2, cause.reason, cause.clause)
-        return replace(made, decision=replace(made.decision, settings=made.decision.current, binding_limits=(kept,)))
+        made, kept = record(), BindingConstraint(SettingName.REPLICAS, cause.label, 2, cause.reason, cause.clause)
+        return replace(
+            made, decision=replace(made.decision, settings=made.decision.current, binding_constraints=(kept,))
+        )
 
     records = Records()
     causes = (Cause.UNKNOWN_DEMAND, Cause.UNKNOWN_DEMAND, Cause.UNKNOWN_BACKLOG)

@@ -12,7 +12,7 @@ from agentscaler.controller.status import document
 from agentscaler.controller.status.facts import Inputs
 from agentscaler.controller.status.last_decision import LASTING_HOLDS, SHOWN_SECONDS
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.model.decision import BindingLimit
+from agentscaler.core.model.decision import BindingConstraint
 from agentscaler.core.model.settings import SettingName
 from tests.support.controller.status import inputs, outcome
 from tests.support.core.worlds import START
@@ -28,7 +28,7 @@ def holding(old: Status, reason: Reason, seconds: float, why: str = "why") -> In
     assert made.decision is not None
     same = made.decision.current
     decision = replace(made.decision, settings=same, recommended=same, reason=reason, summary=f"no change: {why}")
-    return replace(made, decision=replace(decision, binding_limits=()))
+    return replace(made, decision=replace(decision, binding_constraints=()))
 
 
 def status_of(made: Inputs) -> Status:
@@ -66,8 +66,8 @@ def test_a_brief_hold_causes_no_write(reason: Reason) -> None:
 def test_the_minimum_of_the_spec_does_not_replace_a_change() -> None:
     made = holding({"lastDecision": SCALED}, Reason.BOUNDED_MIN, 3600)
     assert made.decision is not None
-    minimum = BindingLimit(SettingName.REPLICAS, Cause.MINIMUM.label, 2, Reason.BOUNDED_MIN, "the minimum is 2")
-    made = replace(made, decision=replace(made.decision, binding_limits=(minimum,)))
+    minimum = BindingConstraint(SettingName.REPLICAS, Cause.MINIMUM.label, 2, Reason.BOUNDED_MIN, "the minimum is 2")
+    made = replace(made, decision=replace(made.decision, binding_constraints=(minimum,)))
     assert status_of(made)["lastDecision"] == SCALED
 
 

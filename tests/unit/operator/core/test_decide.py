@@ -171,7 +171,7 @@ class TestBoundsAndBehavior:
         zero = replace(POLICY, replicas=replace(POLICY.replicas, manual=0))
         decision = Loop(zero, target=replace(TARGET, conflict=True)).tick()
         assert (decision.settings.replicas, decision.recommended.replicas) == (TARGET.replicas, 0)
-        assert decision.binding_limits[0].limit == "other-writer"
+        assert decision.binding_constraints[0].limit == "other-writer"
 
     def test_zero_replicas_apply_while_paused(self) -> None:
         paused = replace(POLICY, paused_scale_in=True, paused_scale_out=True)
@@ -283,7 +283,7 @@ class TestStartingPods:
         decision = loop.tick(**(SPIKE | {"queue_depth": 100.0}))
         assert decision.settings.replicas == 3
         assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING
-        assert "0/3 nodes" in decision.binding_limits[0].message
+        assert "0/3 nodes" in decision.binding_constraints[0].message
         for kind in (ConditionType.STALLED, ConditionType.SCALING_LIMITED):
             assert "not becoming ready (Unschedulable)." in condition(decision, kind).message
 
@@ -316,9 +316,9 @@ def test_replica_constraint_is_reported_first() -> None:
     loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.policy = replace(POLICY, paused_scale_out=True)
     decision = loop.ticks(3, **BUSY)
-    assert decision.binding_limits[0].setting is SettingName.REPLICAS
-    assert decision.binding_limits[0].message in decision.summary
-    assert decision.reason is decision.binding_limits[0].reason
+    assert decision.binding_constraints[0].setting is SettingName.REPLICAS
+    assert decision.binding_constraints[0].message in decision.summary
+    assert decision.reason is decision.binding_constraints[0].reason
 
 
 SIX = replace(TARGET, replicas=6, ready_replicas=6)
@@ -339,9 +339,9 @@ SIX = replace(TARGET, replicas=6, ready_replicas=6)
 def test_strongest_of_equal_limits_is_the_binding_one(policy: Policy, target: Target, cause: Cause) -> None:
     loop = Loop(policy, target)
     early, late = loop.ticks(3), loop.ticks(100)
-    assert "recent-work" in [each.limit for each in early.binding_limits[1:]]
+    assert "recent-work" in [each.limit for each in early.binding_constraints[1:]]
     for decision in (early, late):
-        assert (decision.settings.replicas, decision.binding_limits[0].limit, decision.reason) == (
+        assert (decision.settings.replicas, decision.binding_constraints[0].limit, decision.reason) == (
             6,
             cause.label,
             cause.reason,

@@ -59,7 +59,7 @@ def test_a_record_is_written_and_read_with_the_released_keys():
     assert (plain["decision"]["work"]["lasting"], plain["decision"]["work"]["ahead"]) == (2.0, 3.0)
     assert plain["decision"]["ordered"] is True
     assert plain["decision"]["steps"][0]["knob"] == decision.steps[0].setting
-    assert plain["decision"]["kept"][0]["knob"] == decision.binding_limits[0].setting
+    assert plain["decision"]["kept"][0]["knob"] == decision.binding_constraints[0].setting
     assert plain["memory"]["peaks"] == [{"at": START, "value": 4.0}]
     assert plain["memory"]["needs"] == [{"at": START, "value": 5.0}]
     assert from_json(plain) == record

@@ -1,8 +1,8 @@
 """The list of all guards, in order of priority.
 
-A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
-shown. `decide` computes what the load needs, and then applies the limits in the order of `GUARDS`. If two limits
-contradict each other, that of the later guard wins.
+A *guard* is a function that yields *constraints*: lower or upper bounds on a setting, each with a cause that the user
+is shown. `decide` computes what the load needs, and then applies the constraints in the order of `GUARDS`. If two
+constraints contradict each other, that of the later guard wins.
 
 Example: metrics are missing, so `missing_data` keeps the 20 workers of a pod. Only 12 runs fit into its memory, and
 `memory_limits` comes later, so the pod gets 12. If the user's minimum is 15, `bounds` makes it 15.
@@ -14,21 +14,21 @@ from collections.abc import Callable, Iterator
 from math import ceil
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.constraints.guards import capacity, health, memory, scale_in, spec
 from agentscaler.core.estimators.demand.admission import burst_workers
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.settings import SettingName
 
-Guard = Callable[[DecisionContext], Iterator[Limit]]
+Guard = Callable[[DecisionContext], Iterator[Constraint]]
 
 
-def all_limits(ctx: DecisionContext) -> tuple[Limit, ...]:
-    """Return the limits of all guards, lowest priority first."""
-    return tuple(limit for guard in GUARDS for limit in guard(ctx))
+def all_constraints(ctx: DecisionContext) -> tuple[Constraint, ...]:
+    """Return the constraints of all guards, lowest priority first."""
+    return tuple(constraint for guard in GUARDS for constraint in guard(ctx))
 
 
-def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Limit]:
+def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Constraint]:
     """Lower the workers in a burst, so that runs wait in the shared queue, from which new pods can take them.
 
     A run that a pod has admitted cannot move to a new pod, but a run in the gates' shared queue can. Holding runs back
@@ -44,14 +44,18 @@ def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Limit]:
     workers = burst_workers(ctx)
     if workers is None:  # There is no burst, or its runs could not move to new pods.
         return
-    other_limits = (limit for guard in GUARDS if guard is not leave_burst_for_new_pods for limit in guard(ctx))
-    # There is always at least one such limit, because `spec.bounds` yields the user's maximum.
+    other_constraints = (
+        constraint for guard in GUARDS if guard is not leave_burst_for_new_pods for constraint in guard(ctx)
+    )
+    # There is always at least one such constraint, because `spec.bounds` yields the user's maximum.
     allowed_replicas = min(
-        limit.max for limit in other_limits if limit.setting is SettingName.REPLICAS and limit.max is not None
+        constraint.max
+        for constraint in other_constraints
+        if constraint.setting is SettingName.REPLICAS and constraint.max is not None
     )
     if allowed_replicas > ctx.serving_pods:
         runs_per_allowed_pod = ceil(work.load / allowed_replicas)
-        yield Limit(Cause.NEW_PODS, max=max(workers, runs_per_allowed_pod), setting=SettingName.WORKERS)
+        yield Constraint(Cause.NEW_PODS, max=max(workers, runs_per_allowed_pod), setting=SettingName.WORKERS)
 
 
 GUARDS: tuple[Guard, ...] = (

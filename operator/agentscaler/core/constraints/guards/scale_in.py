@@ -5,8 +5,8 @@ interrupted. These guards set a lower bound on the replicas, so that this happen
 
 Terms:
 
-- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
-  shown. Limits apply after the settings have been sized for the load.
+- A *guard* is a function that yields *constraints*: lower or upper bounds on a setting, each with a cause that the user
+  is shown. Constraints apply after the settings have been sized for the load.
 - A *queue worker* is a service whose pods take *jobs* from a message broker, such as Redis, instead of receiving
   requests.
 """
@@ -17,7 +17,7 @@ from collections.abc import Iterator
 
 from agentscaler.core.constraints import floor
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.estimators.demand import background, queue, seen_work
 from agentscaler.core.estimators.removal.drain import (
     cut_runs,
@@ -31,7 +31,7 @@ from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.wording import rounded
 
 
-def found_replicas(ctx: DecisionContext) -> Iterator[Limit]:
+def found_replicas(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep the pods that the operator found, until it is known to see their work.
 
     `constraints.floor` has the rule.
@@ -41,7 +41,9 @@ def found_replicas(ctx: DecisionContext) -> Iterator[Limit]:
         return
     cause = Cause.UNSTATED_MINIMUM if ctx.state.has_seen_run else Cause.NO_RUN_SEEN
     and_minimum = ", and you have set spec.tuning.replicas.min" if ctx.policy.replicas.is_min_unstated else ""
-    yield Limit(cause, min=minimum, numbers={"run_time": _run_time(ctx), "and_minimum": and_minimum}, reported=True)
+    yield Constraint(
+        cause, min=minimum, numbers={"run_time": _run_time(ctx), "and_minimum": and_minimum}, reported=True
+    )
 
 
 def _run_time(ctx: DecisionContext) -> str:
@@ -52,15 +54,15 @@ def _run_time(ctx: DecisionContext) -> str:
     return f"{'Runs' if ctx.state.has_seen_run else 'Requests'} take about {rounded(seconds)} s."
 
 
-def uncounted_work(ctx: DecisionContext) -> Iterator[Limit]:
+def uncounted_work(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep all pods while they are known to have work that the load omits."""
     if seen_work.has_uncounted_jobs(ctx):
-        yield Limit(Cause.EARLY_RESPONSES, min=ctx.current.replicas, reported=True)
+        yield Constraint(Cause.EARLY_RESPONSES, min=ctx.current.replicas, reported=True)
     if seen_work.may_hang_unseen(ctx):
-        yield Limit(Cause.STOPPED_RUNS, min=ctx.current.replicas, reported=True)
+        yield Constraint(Cause.STOPPED_RUNS, min=ctx.current.replicas, reported=True)
 
 
-def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
+def running_runs(ctx: DecisionContext) -> Iterator[Constraint]:
     """Limit a scale-in to the budget of interrupted runs. Removing a pod without runs costs nothing.
 
     The *budget* is the number of runs that scale-ins may still interrupt. Each completed run adds a small fraction to
@@ -81,10 +83,10 @@ def running_runs(ctx: DecisionContext) -> Iterator[Limit]:
         risk = f"would interrupt {rounded(interrupted_runs_per_pod)} run(s) on average"
     else:
         risk = "might interrupt runs, because too few have ended to show that they finish in time"
-    yield Limit(Cause.RUNNING_RUNS, min=minimum, numbers={"risk": risk, "grace": ctx.target.grace_seconds})
+    yield Constraint(Cause.RUNNING_RUNS, min=minimum, numbers={"risk": risk, "grace": ctx.target.grace_seconds})
 
 
-def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
+def running_jobs(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep the started pods of a queue worker while any of them may have a job that it would lose.
 
     The broker reports how many jobs are running, but not in which pods. If the pods' model calls pass through gates,
@@ -99,20 +101,20 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Limit]:
     jobs = queue.running_jobs(ctx)
     if jobs is None and background.has_failed(ctx):
         # The broker does not report running jobs, and the gates' estimate of them has failed. The demand is incomplete.
-        yield Limit(Cause.UNKNOWN_DEMAND, min=ctx.current.replicas)
+        yield Constraint(Cause.UNKNOWN_DEMAND, min=ctx.current.replicas)
         return
 
     started_replicas = min(ctx.current.replicas, _started_replicas(ctx))
     busy_pods = queue.max_busy_pods(ctx)
     if busy_pods is not None:
-        yield Limit(Cause.BUSY_WORKERS, min=min(started_replicas, busy_pods), reported=True)
+        yield Constraint(Cause.BUSY_WORKERS, min=min(started_replicas, busy_pods), reported=True)
     elif follows_queue_alone and jobs != 0 and not queue.finishes_jobs(ctx):
         # Some job is running, or the broker does not say (None). Any started pod may have it.
         cause = Cause.UNKNOWN_JOBS if jobs is None else Cause.RUNNING_JOBS
-        yield Limit(cause, min=started_replicas, reported=True)
+        yield Constraint(cause, min=started_replicas, reported=True)
 
 
-def state_in_memory(ctx: DecisionContext) -> Iterator[Limit]:
+def state_in_memory(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep pods that hold state in memory, unless the user removes them by spec.replicas, a bound or a schedule."""
     if not ctx.policy.state_in_memory:
         return
@@ -120,22 +122,22 @@ def state_in_memory(ctx: DecisionContext) -> Iterator[Limit]:
     requested_replicas = ctx.state.pending_replica_request
     if requested_replicas is not None:
         minimum = min(minimum, requested_replicas)
-    yield Limit(Cause.STATE, min=minimum)
+    yield Constraint(Cause.STATE, min=minimum)
 
 
-def preconditions(ctx: DecisionContext) -> Iterator[Limit]:
+def preconditions(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep the started replicas until the pods have reported their new workers and their runs.
 
     Without those workers, the remaining pods could not take over the load. Without the runs of each pod, the operator
     cannot choose the idlest pods for removal.
     """
     if ctx.target.workers_pending:
-        yield Limit(Cause.WAITING_FOR_REPORT, min=_started_replicas(ctx))
+        yield Constraint(Cause.WAITING_FOR_REPORT, min=_started_replicas(ctx))
     if ctx.target.pod_runs_unknown:
-        yield Limit(Cause.UNKNOWN_POD_RUNS, min=_started_replicas(ctx))
+        yield Constraint(Cause.UNKNOWN_POD_RUNS, min=_started_replicas(ctx))
 
 
-def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
+def removal_order(ctx: DecisionContext) -> Iterator[Constraint]:
     """Remove only pods that are idle or can drain, if the workload's controller chooses them, as a StatefulSet does.
 
     For a Deployment, the operator chooses the pods itself, and this guard does nothing.
@@ -155,7 +157,7 @@ def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
         # goes no further than the first busy pod, and the next scale-in waits until that pod has terminated.
         idle_pods_in_front = next((index for index, pod in enumerate(pods_in_order) if pod.runs), len(pods_in_order))
         removable_pods = 0 if removal.in_progress else idle_pods_in_front + 1
-        yield Limit(Cause.PREVIOUS_ORDINAL, min=replicas - removable_pods)
+        yield Constraint(Cause.PREVIOUS_ORDINAL, min=replicas - removable_pods)
 
     # The scale-in stops before the first pod whose work may outlast the grace period.
     drainable = drainable_pods(ctx, removal)
@@ -167,7 +169,7 @@ def removal_order(ctx: DecisionContext) -> Iterator[Limit]:
             "grace": ctx.target.grace_seconds,
         }
         cause = Cause.BUSY_ORDINAL if removal.ordered else Cause.BUSY_POD
-        yield Limit(cause, min=replicas - drainable, numbers=numbers)
+        yield Constraint(cause, min=replicas - drainable, numbers=numbers)
 
 
 def _started_replicas(ctx: DecisionContext) -> int:

@@ -5,8 +5,8 @@ service gets 8 now. If the user's maximum is 6, it gets 6.
 
 Terms:
 
-- A *guard* is a function that yields *limits*: lower or upper bounds on a setting, each with a cause that the user is
-  shown. Limits apply after the settings have been sized for the load.
+- A *guard* is a function that yields *constraints*: lower or upper bounds on a setting, each with a cause that the user
+  is shown. Constraints apply after the settings have been sized for the load.
 - A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which holds new
   requests until a pod has started.
 - `behavior` is the HPA's field of that name, which limits how fast the replica count changes.
@@ -18,7 +18,7 @@ from collections.abc import Iterator
 
 from agentscaler.core.constraints.behavior import allowed
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit, no_reduction
+from agentscaler.core.constraints.constraint import Constraint, no_reduction
 from agentscaler.core.constraints.schedules import window
 from agentscaler.core.estimators.demand import sleep
 from agentscaler.core.model.context import DecisionContext
@@ -26,21 +26,21 @@ from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.settings import SettingName, size_of
 
 _BOUNDED_SETTINGS = (SettingName.REPLICAS, SettingName.WORKERS, SettingName.CACHE)
-"""The settings that limits apply to."""
+"""The settings that constraints apply to."""
 
 
-def behavior(ctx: DecisionContext) -> Iterator[Limit]:
+def behavior(ctx: DecisionContext) -> Iterator[Constraint]:
     """Apply the `behavior` policies as the HPA does. Without `behavior` there is no rate limit."""
     rules = ctx.policy.replicas.behavior
     if rules is None:
         return
     minimum = allowed(ctx.current.replicas, rules.scale_down, ctx.state.changes, ctx.now, up=False)
     maximum = allowed(ctx.current.replicas, rules.scale_up, ctx.state.changes, ctx.now, up=True)
-    yield Limit(Cause.BEHAVIOR, min=minimum, numbers={"replicas": minimum}, reported=True)
-    yield Limit(Cause.BEHAVIOR, max=maximum, numbers={"replicas": maximum}, reported=True)
+    yield Constraint(Cause.BEHAVIOR, min=minimum, numbers={"replicas": minimum}, reported=True)
+    yield Constraint(Cause.BEHAVIOR, max=maximum, numbers={"replicas": maximum}, reported=True)
 
 
-def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
+def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Constraint]:
     """Apply a pause of scale-in or of scale-out. The guard for memory has a higher priority and can override it."""
     if ctx.policy.paused_scale_in:
         yield from no_reduction(ctx, Cause.PAUSED_SCALE_IN)
@@ -48,12 +48,12 @@ def pause_of_one_direction(ctx: DecisionContext) -> Iterator[Limit]:
         for setting in _BOUNDED_SETTINGS:
             # The ScalingLimited condition reports replicas and workers that cannot grow, but not a cache.
             is_reported = setting is not SettingName.CACHE
-            yield Limit(
+            yield Constraint(
                 Cause.PAUSED_SCALE_OUT, max=size_of(ctx.current, setting), setting=setting, reported=is_reported
             )
 
 
-def restart_interval(ctx: DecisionContext) -> Iterator[Limit]:
+def restart_interval(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep the workers until pods may be restarted again.
 
     Some agents get a new number of workers only through a restart, and the user sets a minimum time between restarts.
@@ -62,19 +62,19 @@ def restart_interval(ctx: DecisionContext) -> Iterator[Limit]:
     next_restart_at = ctx.target.restart_due_at
     if next_restart_at is not None and ctx.now < next_restart_at:
         workers = ctx.current.workers
-        yield Limit(Cause.RESTART_INTERVAL, min=workers, max=workers, setting=SettingName.WORKERS)
+        yield Constraint(Cause.RESTART_INTERVAL, min=workers, max=workers, setting=SettingName.WORKERS)
 
 
-def full_pause(ctx: DecisionContext) -> Iterator[Limit]:
+def full_pause(ctx: DecisionContext) -> Iterator[Constraint]:
     """Freeze all settings while both directions are paused. This overrides the guard for memory too."""
     if not ctx.is_paused:
         return
     for setting in _BOUNDED_SETTINGS:
         value = size_of(ctx.current, setting)
-        yield Limit(Cause.PAUSED, min=value, max=value, setting=setting)
+        yield Constraint(Cause.PAUSED, min=value, max=value, setting=setting)
 
 
-def reachability(ctx: DecisionContext) -> Iterator[Limit]:
+def reachability(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep or start one pod of a service that may sleep, so that its requests are always served.
 
     The service may be without pods only if the standby can take their place, and holds no request. Like the user's
@@ -84,21 +84,21 @@ def reachability(ctx: DecisionContext) -> Iterator[Limit]:
         return
     is_request_waiting = bool(sleep.standby(ctx).request)
     if is_request_waiting:
-        yield Limit(Cause.HELD_REQUEST, min=1)
+        yield Constraint(Cause.HELD_REQUEST, min=1)
     elif sleep.obstacle(ctx):
-        yield Limit(Cause.CANNOT_SLEEP, min=1)
+        yield Constraint(Cause.CANNOT_SLEEP, min=1)
     elif not sleep.standby_can_take_over(ctx):
-        yield Limit(Cause.NO_STANDBY, min=1)
+        yield Constraint(Cause.NO_STANDBY, min=1)
 
 
-def unstated_maximum(ctx: DecisionContext) -> Iterator[Limit]:
+def unstated_maximum(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep the pods of a workload that is larger than the default maximum, until the user states a maximum.
 
     For example, an existing Deployment has 30 pods, and the default maximum is 10. If the operator scaled it in to 8 at
     night, it could return only to 10 in the morning.
     """
     if is_above_assumed_maximum(ctx):
-        yield Limit(Cause.UNSTATED_MAXIMUM, min=ctx.current.replicas)
+        yield Constraint(Cause.UNSTATED_MAXIMUM, min=ctx.current.replicas)
 
 
 def is_above_assumed_maximum(ctx: DecisionContext) -> bool:
@@ -107,17 +107,17 @@ def is_above_assumed_maximum(ctx: DecisionContext) -> bool:
     return policy.mode is Mode.AUTO and policy.assumed_max is not None and ctx.target.replicas > policy.assumed_max
 
 
-def bounds(ctx: DecisionContext) -> Iterator[Limit]:
+def bounds(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep every setting within the user's bounds."""
     yield from _replica_bounds(ctx)
     ranges = {SettingName.WORKERS: ctx.policy.workers, SettingName.CACHE: ctx.policy.cache.max_bytes}
     for setting, allowed_range in ranges.items():
         if allowed_range is not None:
-            yield Limit(Cause.MINIMUM, min=allowed_range.min, setting=setting)
-            yield Limit(Cause.MAXIMUM, max=allowed_range.max, setting=setting)
+            yield Constraint(Cause.MINIMUM, min=allowed_range.min, setting=setting)
+            yield Constraint(Cause.MAXIMUM, max=allowed_range.max, setting=setting)
 
 
-def _replica_bounds(ctx: DecisionContext) -> Iterator[Limit]:
+def _replica_bounds(ctx: DecisionContext) -> Iterator[Constraint]:
     """Yield the user's minimum and maximum of replicas.
 
     `policy` already contains the bounds of any active schedule. The schedules are looked up only for their names, which
@@ -126,9 +126,9 @@ def _replica_bounds(ctx: DecisionContext) -> Iterator[Limit]:
     policy = ctx.policy.replicas
     active_window = window(policy, ctx.now)
     if active_window is None:
-        yield Limit(Cause.MINIMUM, min=policy.min)
-        yield Limit(Cause.MAXIMUM, max=policy.max, reported=True)
+        yield Constraint(Cause.MINIMUM, min=policy.min)
+        yield Constraint(Cause.MAXIMUM, max=policy.max, reported=True)
     else:
         numbers = {"names": ", ".join(active_window.names), "low": policy.min, "high": policy.max}
-        yield Limit(Cause.SCHEDULE, min=policy.min, numbers=numbers)
-        yield Limit(Cause.SCHEDULE, max=policy.max, numbers=numbers, reported=True)
+        yield Constraint(Cause.SCHEDULE, min=policy.min, numbers=numbers)
+        yield Constraint(Cause.SCHEDULE, max=policy.max, numbers=numbers, reported=True)

@@ -41,13 +41,13 @@ def decided(given: Removal | None, service_seconds: float = 600.0) -> Decision:
 def test_busy_highest_ordinal_holds_and_is_named() -> None:
     assert decided(None).settings.replicas == 2
     decision = decided(removal(2.0))
-    assert (decision.settings.replicas, decision.binding_limits[0].limit) == (6, "busy-ordinal")
+    assert (decision.settings.replicas, decision.binding_constraints[0].limit) == (6, "busy-ordinal")
     assert "would remove pod web-5 next, and its runs may outlast the grace period of 30 s" in decision.summary
 
 
 def test_idle_ordinals_are_removed_down_to_the_first_busy_one() -> None:
     decision = decided(removal(0.0, 0.0, 2.0))
-    assert (decision.settings.replicas, decision.binding_limits[0].limit) == (4, "busy-ordinal")
+    assert (decision.settings.replicas, decision.binding_constraints[0].limit) == (4, "busy-ordinal")
     assert "web-3" in decision.summary
 
 
@@ -72,12 +72,12 @@ def test_sessions_cannot_drain() -> None:
 )
 def test_pod_behind_a_draining_one_is_not_removed_in_advance(given: Removal, replicas: int) -> None:
     decision = decided(given, service_seconds=1.0)
-    assert (decision.settings.replicas, decision.binding_limits[0].limit) == (replicas, "previous-ordinal")
+    assert (decision.settings.replicas, decision.binding_constraints[0].limit) == (replicas, "previous-ordinal")
 
 
 def test_unknown_order_needs_every_pod_to_be_removable() -> None:
     decision = decided(removal(0.0, 0.0, 0.0, 0.0, 0.0, 2.0, ordered=False))
-    assert (decision.settings.replicas, decision.binding_limits[0].limit) == (6, "busy-pod")
+    assert (decision.settings.replicas, decision.binding_constraints[0].limit) == (6, "busy-pod")
     assert "web-0" in decision.summary
     assert decided(removal(0.0, 2.0, ordered=False), service_seconds=1.0).settings.replicas < 5
 

@@ -122,7 +122,7 @@ class TestDependency:
         waiting = BUSY | {"queue_depth": 50.0, "upstream_call_rate": 80.0, "upstream_429_rate": 60.0}
         decision = loop.ticks(20, **waiting)
         assert (decision.settings.replicas, workers(decision)) == (before.replicas, before.workers)
-        assert decision.binding_limits[0].reason is Reason.RATE_LIMITED
+        assert decision.binding_constraints[0].reason is Reason.RATE_LIMITED
 
     def test_missing_metrics_do_not_count_as_recovery(self) -> None:
         loop = Loop()

@@ -23,7 +23,7 @@ def test_hold_is_the_named_cause_until_it_ends(hold: dict[str, bool], cause: Cau
     loop = six_pods(**hold)
     decision = loop.ticks(40)
     assert (decision.needed, decision.settings.replicas, decision.state.changes) == (1, 6, ())
-    assert (decision.binding_limits[0].limit, decision.reason) == (cause.label, cause.reason)
+    assert (decision.binding_constraints[0].limit, decision.reason) == (cause.label, cause.reason)
     assert cause.clause in decision.summary
     loop.target = six_pods().target
     assert loop.tick().settings.replicas == 1
@@ -42,6 +42,6 @@ def test_lower_spec_replicas_is_applied_once_the_workers_are_reported() -> None:
     loop.tick()
     loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, manual=4))
     decision = loop.ticks(3)
-    assert (decision.settings.replicas, decision.binding_limits[0].limit) == (6, "waiting-for-report")
+    assert (decision.settings.replicas, decision.binding_constraints[0].limit) == (6, "waiting-for-report")
     loop.target = six_pods().target
     assert loop.tick().settings.replicas == 4

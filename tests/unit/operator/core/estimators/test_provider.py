@@ -110,7 +110,7 @@ def test_no_pod_is_added_for_runs_that_wait_for_the_provider(cause, reason):
     before = loop.ticks(120, **busy(20, upstream_call_rate=10.0)).settings.replicas
     queue = busy(20, upstream_call_rate=10.0, queue_depth=200.0, provider_wait_ratio=0.5)
     held = loop.ticks(60, **queue, **cause)
-    assert (held.settings.replicas, held.binding_limits[0].reason) == (before, reason)
+    assert (held.settings.replicas, held.binding_constraints[0].reason) == (before, reason)
     assert loop.ticks(5, **queue).settings.replicas > before, "a backlog is load once the provider has recovered"
 
 
@@ -126,7 +126,7 @@ def test_no_pod_is_added_for_held_runs_in_the_first_seconds_of_an_outage():
     before = loop.ticks(24, **proxied(20)).settings.replicas
     for runs, failed_calls in ((45, 30), (60, 55), (70, 90)):
         held = loop.tick(**proxied(runs, failed_calls))
-        assert (held.settings.replicas, held.binding_limits[0].reason) == (before, Reason.HOLDING_DEPENDENCY)
+        assert (held.settings.replicas, held.binding_constraints[0].reason) == (before, Reason.HOLDING_DEPENDENCY)
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.constraints.constraint import Limit
+from agentscaler.core.constraints.constraint import Constraint
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import WorkerPolicy
@@ -46,7 +46,7 @@ def test_pluralized_uses_the_nearest_number() -> None:
 def test_constraint_messages_are_singular_for_one(cause: Cause) -> None:
     words = dict.fromkeys(("names", "problem", "kind", "pod", "work", "harm", "run_time", "and_minimum"), "x")
     words |= {"risk": "interrupts 1 run(s)", "before": 1}
-    limit = Limit(cause, 1, 1, numbers=dict.fromkeys(NUMBERS, 1) | words)
+    limit = Constraint(cause, 1, 1, numbers=dict.fromkeys(NUMBERS, 1) | words)
     for text in (limit.why, limit.condition):
         assert "(s)" not in text
         assert not any(f"1 {noun}s" in text for noun in ("replica", "worker", "run", "concurrent run"))

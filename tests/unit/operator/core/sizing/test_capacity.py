@@ -217,7 +217,7 @@ def test_occasional_large_run_adds_pods_and_keeps_workers() -> None:
     after = steady(loop, 1, 36.0, rare_mebibytes=400.0)
     assert (workers(before), workers(after)) == (FITS, FITS - 1)  # the sample also shifts the memory model a little
     assert (before.settings.replicas, after.settings.replicas) == (2, 3)
-    assert steady(loop, 60, 36.0).binding_limits[0].reason is Reason.MEMORY_LIMITED
+    assert steady(loop, 60, 36.0).binding_constraints[0].reason is Reason.MEMORY_LIMITED
 
 
 @pytest.mark.full

@@ -128,8 +128,12 @@ def test_open_sessions_hold_their_pods_when_only_short_ones_have_ended() -> None
     seen = observe(in_flight=25.0, service_time=60.0, worker_limit=32.0, pods_reporting=3.0, **rates)
     for _ in range(30):
         decision = loop.tick(replace(seen, service_buckets=((30.0, 0.0), (120.0, 1.0), (600.0, 1.0))))
-    assert (decision.needed, decision.settings.replicas, decision.binding_limits[0].limit) == (1, 3, "running-runs")
-    assert "might interrupt runs, because too few have ended" in decision.binding_limits[0].message
+    assert (decision.needed, decision.settings.replicas, decision.binding_constraints[0].limit) == (
+        1,
+        3,
+        "running-runs",
+    )
+    assert "might interrupt runs, because too few have ended" in decision.binding_constraints[0].message
 
 
 def test_interrupted_runs_are_counted_if_measured_durations_exceed_the_grace_period() -> None:
@@ -139,7 +143,7 @@ def test_interrupted_runs_are_counted_if_measured_durations_exceed_the_grace_per
     for _ in range(30):
         decision = loop.tick(observe(in_flight=24.0, service_time=60.0, worker_limit=32.0, pods_reporting=3.0, **rates))
     # The least busy pod has 8 - sqrt(8) runs, and exp(-30 / 60) of them outlast the grace period.
-    assert "would interrupt 3.1 runs on average" in decision.binding_limits[0].message
+    assert "would interrupt 3.1 runs on average" in decision.binding_constraints[0].message
 
 
 @pytest.mark.parametrize("seed", seed_cases(3))

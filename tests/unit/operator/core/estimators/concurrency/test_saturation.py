@@ -204,7 +204,7 @@ def test_learning_continues_after_the_clock_moved_backwards():
 def test_an_agent_without_the_counters_is_not_overloaded(seed):
     service = steady(replace(POOL, counts_cohorts=False), 4, pods=7, seed=seed).run(1200)
     assert service.figures().failed_percent <= 0.1
-    assert any(each.limit == "unmeasured" for _, decision in service.decisions for each in decision.binding_limits)
+    assert any(each.limit == "unmeasured" for _, decision in service.decisions for each in decision.binding_constraints)
 
 
 def test_initial_workers_declare_the_capacity_of_an_agent_without_the_counters():

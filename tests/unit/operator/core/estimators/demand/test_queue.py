@@ -231,7 +231,7 @@ def test_workers_in_a_variable_change_only_when_a_restart_is_due() -> None:
     loop.state = replace(loop.state, settings=Settings(2, workers=4))
     held = loop.ticks(119, **BUSY)
     assert held.settings.workers == 4
-    assert "restart-interval" in {each.limit for each in held.binding_limits}
+    assert "restart-interval" in {each.limit for each in held.binding_constraints}
     assert workers(loop.tick(**BUSY)) > 4
 
 
