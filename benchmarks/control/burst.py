@@ -45,7 +45,7 @@ AGENTS = {
 
 
 def _admitting_all(cell: Group) -> Group:
-    parameters = (*cell.entries[0].parameters, ("estimators.demand.admission.MAX_TRUSTED", 0))
+    parameters = (*cell.entries[0].parameters, ("estimators.demand.admission.MAX_CAPACITY", 0))
     return replace(cell, entries=(Entry("admits all", overrides.POLICY, parameters),))
 
 

@@ -24,7 +24,7 @@ from agentscaler.core.constraints.behavior import MAX_PERIOD_SECONDS
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.modes import apply_modes, manual_overrides
 from agentscaler.core.constraints.ranges import clamp_to_ranges
-from agentscaler.core.estimators.concurrency.capacity import trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import pod_capacity
 from agentscaler.core.estimators.demand import queue, sleep
 from agentscaler.core.estimators.memory.nesting import extra_runs
 from agentscaler.core.estimators.removal.drain import cut_budget_after
@@ -135,8 +135,8 @@ def _preferred_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     That is the number of runs that a pod is known or assumed to serve at full speed. The result is None if a pod has no
     more workers than that, because the gate then offers runs only when all of its workers are busy.
     """
-    trusted = trusted_runs(ctx)
-    return trusted if trusted < (workers or 0) else None
+    capacity_runs = pod_capacity(ctx)
+    return capacity_runs if capacity_runs < (workers or 0) else None
 
 
 def _next_state(ctx: DecisionContext, settings: Settings) -> ControllerState:

@@ -14,7 +14,7 @@ from agentscaler.core.estimators.concurrency.capacity import (
     SourcedRuns,
     ceilings,
     lowest_ceiling,
-    trusted_runs_with_source,
+    pod_capacity_with_source,
 )
 from agentscaler.core.estimators.concurrency.open_calls.knee import open_calls
 from agentscaler.core.estimators.concurrency.run_times.curve import suspected
@@ -65,7 +65,7 @@ def _planned_capacity(state: ControllerState, effective: Mapping[str, Any], appl
     """Return the runs that a pod is planned for, with their source."""
     block = _workers_block(effective)
     bounds = {name: block[name] for name in ("min", "max", "initial") if block.get(name)}
-    return trusted_runs_with_source(state.capacity, WorkerPolicy(Mode(block.get("mode", Mode.AUTO)), **bounds), applied)
+    return pod_capacity_with_source(state.capacity, WorkerPolicy(Mode(block.get("mode", Mode.AUTO)), **bounds), applied)
 
 
 def _workers_block(effective: Mapping[str, Any]) -> Mapping[str, Any]:

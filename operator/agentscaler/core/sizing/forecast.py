@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agentscaler.core.constraints.behavior import REPLICA_COUNT_BOUND
-from agentscaler.core.estimators.concurrency.capacity import Source, trusted_runs_with_source
+from agentscaler.core.estimators.concurrency.capacity import Source, pod_capacity_with_source
 from agentscaler.core.estimators.memory.footprint import GROWN_FACTOR, grown_run_bytes
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Work
@@ -105,5 +105,5 @@ def _is_concurrency_assumed(ctx: DecisionContext) -> bool:
     """Return whether the pods report no worker limit, and neither the user nor a measurement gives their capacity."""
     if ctx.value(SignalName.WORKER_LIMIT) is not None or ctx.policy.workers.initial is not None:
         return False
-    trusted = trusted_runs_with_source(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers)
-    return trusted.source is Source.ASSUMED
+    capacity = pod_capacity_with_source(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers)
+    return capacity.source is Source.ASSUMED

@@ -28,12 +28,12 @@ from collections.abc import Iterator
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.constraints.constraint import Constraint
-from agentscaler.core.estimators.concurrency.capacity import trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import pod_capacity
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.values import replace
 from agentscaler.core.sizing import headroom, other_needs, scale_to_zero, stabilization
-from agentscaler.core.sizing.exploration import trusted_replicas
+from agentscaler.core.sizing.exploration import replicas_for_capacity
 from agentscaler.core.sizing.forecast import Forecast, explain_load, load_still_fits, make_forecast
 from agentscaler.core.sizing.other_needs import Need
 from agentscaler.core.sizing.proposal import Proposal, replicas_for
@@ -101,16 +101,16 @@ def _size_for_load(ctx: DecisionContext, proposal: Proposal, forecast: Forecast,
 
     # The need assumes that a pod can use all of its workers, up to its concurrency ceiling. Two lower bounds are more
     # cautious. The first leaves memory in each pod for an occasional large run. The second gives a pod only about the
-    # runs that it is known or assumed to serve at full speed, its *trusted runs*.
+    # runs that it is known or assumed to serve at full speed, its *capacity*.
     for_planned_runs = replicas_for(forecast.slots, forecast.planned_runs_per_pod)
-    for_trusted_runs = trusted_replicas(ctx, headroom.turnover(ctx))
-    constraints = capacity_minimums(ctx, forecast.planned_runs_per_pod, for_planned_runs, for_trusted_runs)
+    for_capacity = replicas_for_capacity(ctx, headroom.turnover(ctx))
+    constraints = capacity_minimums(ctx, forecast.planned_runs_per_pod, for_planned_runs, for_capacity)
 
-    need_with_minimums = max(need.replicas, for_planned_runs, for_trusted_runs)
+    need_with_minimums = max(need.replicas, for_planned_runs, for_capacity)
     constraints += stabilization.constraints_for_load(
         ctx, forecast.work, need_with_minimums, forecast.planned_runs_per_pod
     )
-    highest_other_need = max(external.replicas, for_trusted_runs, *(other.replicas for other in further_needs.values()))
+    highest_other_need = max(external.replicas, for_capacity, *(other.replicas for other in further_needs.values()))
     constraints += skipped_scale_out(ctx, forecast, highest_other_need)
 
     proposal = replace(proposal, needed=need.replicas, constraints=tuple(constraints))
@@ -158,19 +158,19 @@ def skipped_scale_out(ctx: DecisionContext, forecast: Forecast, highest_other_ne
 
 
 def capacity_minimums(
-    ctx: DecisionContext, planned_runs_per_pod: int, for_planned_runs: int, for_trusted_runs: int
+    ctx: DecisionContext, planned_runs_per_pod: int, for_planned_runs: int, for_capacity: int
 ) -> list[Constraint]:
     """Keep enough pods that each has memory for a large run, and no more runs than it is known or assumed to serve.
 
     These counts are lower bounds instead of needs, so that `agentscaler explain` can name the cause of each.
     """
-    trusted_runs_per_pod = trusted_runs(ctx)
+    capacity_runs = pod_capacity(ctx)
     # Cohort counters are the metrics with which a gate or a client library can prove that a pod serves more runs. With
     # them, the extra pods stay only until that proof arrives. Without them, the user is told that they are missing.
     lack_of_proof = Cause.CONSOLIDATION if ctx.state.capacity.has_cohort_counters else Cause.UNMEASURED
-    # Without those counters, the planned runs are capped at the trusted runs too. Below that, memory is the cause.
-    planned_cause = Cause.RARE_RUN if planned_runs_per_pod < trusted_runs_per_pod else lack_of_proof
+    # Without those counters, the planned runs are capped at the capacity too. Below that, memory is the cause.
+    planned_cause = Cause.RARE_RUN if planned_runs_per_pod < capacity_runs else lack_of_proof
     return [
         Constraint(planned_cause, min=for_planned_runs, numbers={"runs": planned_runs_per_pod}),
-        Constraint(lack_of_proof, min=for_trusted_runs, numbers={"runs": trusted_runs_per_pod}),
+        Constraint(lack_of_proof, min=for_capacity, numbers={"runs": capacity_runs}),
     ]

@@ -13,7 +13,7 @@ usual maximum of 64 are sustained. If only 40 runs leave memory for a large one,
 Terms:
 
 - A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
-- The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed.
+- A pod's *capacity* is the number of concurrent runs that it is known or assumed to serve at full speed.
 - The *cohort counters* are metrics of the gate and the client libraries. They record how long runs took at each
   concurrency, from which the operator measures how many runs a pod can serve.
 - Each setting has a *mode*. In Auto mode, the operator applies the value that it computes. In Recommend mode, it only
@@ -22,7 +22,7 @@ Terms:
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, ceiling, trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, ceiling, pod_capacity
 from agentscaler.core.estimators.memory.outliers import fit_with_outlier
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
@@ -55,8 +55,8 @@ def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
     policy = ctx.policy.workers
     runs = sustained_workers(ctx, workers)
     if not ctx.state.capacity.has_cohort_counters:
-        # With cohort counters, `exploration.trusted_replicas` keeps the pods within the trusted runs instead.
-        runs = min(runs, trusted_runs(ctx))
+        # With cohort counters, `exploration.replicas_for_capacity` keeps the pods within their capacity instead.
+        runs = min(runs, pod_capacity(ctx))
     if policy.mode is not Mode.AUTO:
         return runs
     runs_beside_large_run = fit_with_outlier(ctx)
@@ -100,5 +100,5 @@ def _counts_on_proposed_workers(ctx: DecisionContext) -> bool:
 
 def _assumed_workers(ctx: DecisionContext) -> int:
     """Return the workers of a pod for which neither the user nor the pod states a limit."""
-    # If only the agent's own metrics show a pod's capacity, the trusted runs follow the load that it has served well.
-    return trusted_runs(ctx) if ctx.has_unknown_capacity else DEFAULT_WORKERS
+    # If only the agent's own metrics show a pod's capacity, it follows the load that the pod has served well.
+    return pod_capacity(ctx) if ctx.has_unknown_capacity else DEFAULT_WORKERS

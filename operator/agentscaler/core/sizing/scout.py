@@ -1,14 +1,14 @@
 """How many concurrent runs should one pod try, to find out whether all pods could serve more?
 
-The *trusted runs* are the number of concurrent runs that one pod is known or assumed to serve at full speed. If no pod
+A pod's *capacity* is the number of concurrent runs that it is known or assumed to serve at full speed. If no pod
 ever held more, the operator could never learn that fewer pods would do. Gates that share their queue therefore send new
 runs to one pod, the *scout*, until it holds more than that. This is a *trial*. If the number is too high, only the
 scout's runs are slower.
 
 This module chooses the number. The gates choose the pod, and `estimators.concurrency` judges the result.
 
-Example: one pod is trusted with 8 runs, so the scout tries 1.5 * 8 + 2 = 14. If its runs are no slower, all pods are
-trusted with more runs, and the next trial starts from there.
+Example: one pod has a capacity of 8 runs, so the scout tries 1.5 * 8 + 2 = 14. If its runs are no slower, the
+capacity of all pods rises, and the next trial starts from there.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ from __future__ import annotations
 from math import ceil
 
 from agentscaler.core.estimators.concurrency.capacity import (
-    EXPLORATION_STEP,
+    EXPLORATION_FACTOR,
     EXTRA_RUNS,
     Source,
     ceilings,
     is_paused,
-    trusted_runs,
+    pod_capacity,
 )
 from agentscaler.core.estimators.concurrency.run_times.cohorts import applied_horizon
 from agentscaler.core.estimators.concurrency.run_times.proof import is_doubtful
@@ -37,7 +37,7 @@ The *horizon* is the time after a run's start at which a pod reports that run. T
 with long runs. From this value on, one trial takes many minutes.
 """
 LONG_RUN_TRIAL_FACTOR = 2.5
-"""The multiple of the trusted runs that the scout may try if runs are long.
+"""The multiple of the capacity that the scout may try if runs are long.
 
 With a larger factor, the service finds its capacity in fewer trials, and can remove needless pods sooner. The price is
 that the scout's runs are slower if a trial exceeds the concurrency ceiling.
@@ -63,10 +63,10 @@ def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
         return None
 
     capacity = ctx.state.capacity
-    trusted = trusted_runs(ctx)
+    capacity_runs = pod_capacity(ctx)
     were_fuller_pods_slower = is_doubtful(capacity.proof, capacity.proven_concurrency)
     runs = min(
-        _desired_trial_runs(ctx, trusted, were_fuller_pods_slower=were_fuller_pods_slower),
+        _desired_trial_runs(ctx, capacity_runs, were_fuller_pods_slower=were_fuller_pods_slower),
         workers or 0,  # A pod admits no more runs than it has workers.
         ctx.policy.workers.usual_max,  # Workers above this number are only for bursts.
         *_firm_ceilings(capacity, were_fuller_pods_slower=were_fuller_pods_slower),
@@ -74,16 +74,16 @@ def scout_runs(ctx: DecisionContext, workers: int | None) -> int | None:
     runs_beside_large_run = fit_with_outlier(ctx)
     if runs_beside_large_run is not None:  # Like any other pod, the scout must have memory left for one very large run.
         runs = min(runs, runs_beside_large_run)
-    # These bounds may have left no more than every pod is trusted with, and then there is nothing to try.
-    return runs if runs > trusted else None
+    # These bounds may have left no more than the capacity of every pod, and then there is nothing to try.
+    return runs if runs > capacity_runs else None
 
 
-def usual_trial_runs(trusted: int) -> int:
-    """Return the concurrent runs that the scout normally tries: 3 for 2 trusted runs, 7 for 4, and 14 for 8.
+def usual_trial_runs(capacity_runs: int) -> int:
+    """Return the concurrent runs that the scout normally tries: 3 for a capacity of 2, 7 for 4, and 14 for 8.
 
-    The factor alone adds few runs to a low number, so one more is added for every four trusted runs, up to two.
+    The factor alone adds few runs to a low number, so one more is added for every four runs of capacity, up to two.
     """
-    return ceil(EXPLORATION_STEP * trusted) + min(EXTRA_RUNS, trusted // 4)
+    return ceil(EXPLORATION_FACTOR * capacity_runs) + min(EXTRA_RUNS, capacity_runs // 4)
 
 
 def _is_trial_useful(ctx: DecisionContext) -> bool:
@@ -102,20 +102,20 @@ def _is_trial_useful(ctx: DecisionContext) -> bool:
     return not is_at_minimum_of_several
 
 
-def _desired_trial_runs(ctx: DecisionContext, trusted: int, *, were_fuller_pods_slower: bool) -> int:
-    """Return the runs to try before any bound applies. For 8 trusted runs, the three cases give 12, 20 and 14."""
+def _desired_trial_runs(ctx: DecisionContext, capacity_runs: int, *, were_fuller_pods_slower: bool) -> int:
+    """Return the runs to try before any bound applies. For a capacity of 8, the three cases give 12, 20 and 14."""
     capacity = ctx.state.capacity
     do_run_times_show_ceiling = bool(capacity.ceiling)
     if do_run_times_show_ceiling:
         # The trial only checks whether the ceiling still exists. It will probably slow runs down, so it is small.
-        return ceil(EXPLORATION_STEP * trusted)
+        return ceil(EXPLORATION_FACTOR * capacity_runs)
 
-    are_trusted_runs_measured = capacity.proven_concurrency >= trusted
-    if are_trusted_runs_measured and not were_fuller_pods_slower and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
+    is_capacity_measured = capacity.proven_concurrency >= capacity_runs
+    if is_capacity_measured and not were_fuller_pods_slower and applied_horizon(ctx) >= LONG_HORIZON_SECONDS:
         # Nothing points to a ceiling, and each trial takes many minutes, so it is large.
-        return ceil(LONG_RUN_TRIAL_FACTOR * trusted)
+        return ceil(LONG_RUN_TRIAL_FACTOR * capacity_runs)
 
-    return usual_trial_runs(trusted)
+    return usual_trial_runs(capacity_runs)
 
 
 def _firm_ceilings(capacity: Capacity, *, were_fuller_pods_slower: bool) -> list[int]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP
+from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_FACTOR
 from agentscaler.core.estimators.demand.safe_load import safe_concurrency
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
@@ -31,7 +31,7 @@ def slots_for_separate_queues(ctx: DecisionContext, work: Work) -> float:
         # `workers` is capped at a concurrency ceiling that a release may have removed, for example with a larger thread
         # pool. With the headroom of this module, hardly any pod would exceed that ceiling and show that it is gone.
         # The pods are therefore sized as if they could serve more runs, as far as they admit them.
-        workers = min(ceil(EXPLORATION_STEP * workers) + 1, ctx.applied_workers or workers)
+        workers = min(ceil(EXPLORATION_FACTOR * workers) + 1, ctx.applied_workers or workers)
     safe_runs_per_pod = safe_concurrency(ctx, workers)
     if safe_runs_per_pod is None:
         return 0.0

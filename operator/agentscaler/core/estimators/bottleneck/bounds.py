@@ -14,7 +14,7 @@ Terms:
 - The *load* is the running and queued runs of all pods together. `work` has it for the newest scrape.
 - *Usual* means before the backlog. The *usual load* is what the current arrivals would cause at the usual run time.
 - The *goodput* is the number of successful runs per second. The *measured pods* are those at its last measurement.
-- The *trusted runs* are the runs that one pod is planned for.
+- A pod's *capacity* is the number of runs that it is known or assumed to serve at full speed.
 
 Invariant: while a backlog lasts, pods grow in steps, and each step has to raise the throughput before the next one. The
 exception is a provider that is merely slow: until runs time out, the service may have the pods that admit its runs.
@@ -30,7 +30,7 @@ from math import ceil
 from agentscaler.core.estimators.bottleneck.backlog import Phase, phase_of
 from agentscaler.core.estimators.bottleneck.throughput import arrival_rate, own_ceiling, runs_time_out
 from agentscaler.core.estimators.bottleneck.total_limit import HEADROOM
-from agentscaler.core.estimators.concurrency.capacity import trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import pod_capacity
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.load import Backlog, Work
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE
@@ -45,7 +45,7 @@ PILE_UP_SLOWDOWN = 3.0
 """Runs pile up if they take this multiple of their usual time. That is more than a backlog needs to begin, because it
 adds pods that the load does not require yet."""
 PILE_UP_PODS = 3.0
-"""The pods for a pile-up are at most this multiple of those that the runs in flight need at the trusted runs per pod.
+"""The pods for a pile-up are at most this multiple of those that the runs in flight need at the capacity of a pod.
 That bounds the cost if the pods were not the cause."""
 
 
@@ -84,7 +84,7 @@ def replica_cap(ctx: DecisionContext) -> int | None:
 def _cap_while_measuring(ctx: DecisionContext, work: Work, backlog: Backlog, admitted_per_pod: float) -> int:
     """Return the larger of two counts: twice the usual pods, and the pods that admit the whole load without a queue."""
     # The arrivals may have risen too, and then need more than the earlier pods even at the usual run time.
-    usual_need = max(_usual_load(ctx, work, backlog) / trusted_runs(ctx), backlog.usual_pods)
+    usual_need = max(_usual_load(ctx, work, backlog) / pod_capacity(ctx), backlog.usual_pods)
     pods = max(POD_STEP * usual_need, work.forecast_load / admitted_per_pod, work.load / admitted_per_pod)
     # Nothing speaks against the current pods yet, so the cap removes none.
     return max(ceil(pods), ctx.current.replicas)
@@ -110,11 +110,11 @@ def _cap_while_testing_pods(ctx: DecisionContext, work: Work, backlog: Backlog, 
 def _cap_while_limiting(ctx: DecisionContext, work: Work, backlog: Backlog, workers_without_limit: int) -> int:
     """Return enough pods to serve the runs within the limit, and to hold the other runs in the queues of their gates.
 
-    For example, the limit is 25 runs and a pod is trusted with 8, so 4 pods serve them. The load is 600 runs and a gate
-    queues 100, so the load with headroom would need 8 gates. But if 2 runs succeed per second and clients wait for
+    For example, the limit is 25 runs and a pod has a capacity of 8, so 4 pods serve them. The load is 600 runs and a
+    gate queues 100, so the load with headroom would need 8 gates. But if 2 runs succeed per second and clients wait for
     300 s, only 600 queued runs can be served in time. The cap is therefore 6 pods.
     """
-    pods_for_runs = backlog.limit / min(trusted_runs(ctx), workers_without_limit)
+    pods_for_runs = backlog.limit / min(pod_capacity(ctx), workers_without_limit)
     # A few more pods may stay, so that the noise of the limit moves none.
     pods_to_keep = min(ctx.current.replicas, ceil(HEADROOM * pods_for_runs))
 
@@ -155,7 +155,7 @@ def pile_up_replicas(ctx: DecisionContext) -> int:
     measured_pods = backlog.pods
     working_pods = min(measured_pods, progressing_runs)
     one_step = POD_STEP * max(working_pods, backlog.usual_pods)
-    return ceil(min(one_step, PILE_UP_PODS * work.running / trusted_runs(ctx)))
+    return ceil(min(one_step, PILE_UP_PODS * work.running / pod_capacity(ctx)))
 
 
 def _runs_pile_up(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:

@@ -1,10 +1,10 @@
-"""How many concurrent runs may one pod be planned for?
+"""How many concurrent runs is one pod known or assumed to serve at full speed?
 
-The answer is the *trusted runs*. The operator divides the load by it to get the replicas. It can be lower than the
+The answer is the pod's *capacity*. The operator divides the load by it to get the replicas. It can be lower than the
 *workers*, the runs that a pod admits at a time. Some evidence shows that a pod can serve at least so many runs, and
 other evidence shows a *ceiling*, above which a pod only gets slower:
 
-    trusted runs = the most runs that the user has set, or that are assumed or measured, up to the lowest ceiling
+    capacity = the most runs that the user has set, or that are assumed or measured, up to the lowest ceiling
 
 This module only reads the evidence in `Capacity`. `learning` updates it.
 
@@ -14,7 +14,7 @@ This module only reads the evidence in `Capacity`. `learning` updates it.
 - The *curve* is the run time as a function of the runs in a pod. It shows a ceiling where it rises (see `curve`).
 - The *open calls* of a pod to its model provider show a ceiling where they stop rising with the runs (see `knee`).
 
-Invariant: the service is planned only for the trusted runs. Pods may admit more, so the evidence keeps coming.
+Invariant: no pod is planned for more than its capacity. Pods may admit more, so the evidence keeps coming.
 
 Example: nothing is known about a new agent, so 8 runs are assumed. Run times then prove that 12 runs are harmless, and
 pods are planned for 12. If the curve later shows a ceiling at 10, they are planned for 10. They admit up to
@@ -39,11 +39,11 @@ from agentscaler.core.model.values import last_result
 DEFAULT_WORKERS = 8
 """The runs that a pod is assumed to serve at once if neither the user nor the agent says otherwise. A higher number
 would overload more agents with a small pool at first, and a lower one would give other agents more needless pods."""
-EXPLORATION_STEP = 1.5
-"""The factor from a trusted concurrency to the next one to try. A larger step would find the capacity sooner, but runs
+EXPLORATION_FACTOR = 1.5
+"""The factor from the known capacity to the next concurrency to try. A larger one would find a ceiling sooner, but runs
 would be slower by up to this factor whenever it exceeds a ceiling."""
 EXTRA_RUNS = 2
-"""The most runs that are added to such a step, because the factor alone adds few runs to a low concurrency."""
+"""The most runs that are added to such a trial, because the factor alone adds few runs to a low concurrency."""
 BURST_FACTOR = 4
 """While runs queue, a pod may admit this multiple of the runs that it is known to serve, unless the user has set a
 maximum. A burst would otherwise overflow the queue of an agent that has room for it."""
@@ -87,14 +87,14 @@ class Ceiling(NamedTuple):
     source: Source
 
 
-def trusted_runs(ctx: DecisionContext) -> int:
-    """Return the runs that a pod is planned for."""
-    return trusted_runs_with_source(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers).runs
+def pod_capacity(ctx: DecisionContext) -> int:
+    """Return the runs that a pod is known or assumed to serve at full speed."""
+    return pod_capacity_with_source(ctx.state.capacity, ctx.policy.workers, ctx.applied_workers).runs
 
 
 @last_result
-def trusted_runs_with_source(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> SourcedRuns:
-    """Return the trusted runs with their source. The user's bounds for workers override the evidence.
+def pod_capacity_with_source(capacity: Capacity, policy: WorkerPolicy, applied_workers: int) -> SourcedRuns:
+    """Return a pod's capacity with its source. The user's bounds for workers override the evidence.
 
     For example, the user has set 6 initial workers, run times prove 12 runs, and the agent refuses runs above 10. The
     highest lower bound is 12 and the lowest ceiling is 10, so the result is 10 with the source `REFUSALS`.
@@ -216,7 +216,7 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
         # A pod admits some runs above the ceiling, whose times show whether the ceiling still exists. For pods that do
         # not report their run times, those runs would be slow in vain.
         reports_no_run_times = capacity.has_cohort_counters is False
-        admitted = curve_ceiling if reports_no_run_times else _one_step_above(curve_ceiling)
+        admitted = curve_ceiling if reports_no_run_times else _trial_runs_above(curve_ceiling)
         yield Ceiling(curve_ceiling, admitted, Source.CURVE)
 
 
@@ -239,12 +239,12 @@ def _ceiling_for_probes(capacity: Capacity, full_at: float) -> Ceiling:
 def _ceiling_for_utilization(full_at: float, source: Source) -> Ceiling:
     """Return the ceiling for a resource that `full_at` runs would use up."""
     planned_runs = max(round(TARGET_UTILIZATION * full_at), 1)
-    return Ceiling(planned_runs, _one_step_above(full_at), source)
+    return Ceiling(planned_runs, _trial_runs_above(full_at), source)
 
 
-def _one_step_above(runs: float) -> int:
+def _trial_runs_above(runs: float) -> int:
     """Return the runs that a pod admits in order to test a ceiling."""
-    return ceil(EXPLORATION_STEP * runs) + 1
+    return ceil(EXPLORATION_FACTOR * runs) + 1
 
 
 def suspected_ceilings(capacity: Capacity) -> list[int]:
@@ -261,14 +261,14 @@ def lowest_ceiling(capacity: Capacity) -> Ceiling | None:
 
 @last_result
 def ceiling(ctx: DecisionContext) -> int | None:
-    """Return the ceiling that pods are planned for, or None if there is none or pods are trusted with fewer runs."""
+    """Return the ceiling that pods are planned for, or None if there is none or their capacity is lower."""
     lowest = lowest_ceiling(ctx.state.capacity)
     if lowest is None:
         return None
-    # The CPU use, for example, can predict a ceiling at 50 runs while a pod is trusted with only 8. Such a ceiling
+    # The CPU use, for example, can predict a ceiling at 50 runs while the known capacity is only 8. Such a ceiling
     # limits nothing yet. A ceiling from the curve always applies, because pods have really exceeded it.
     has_curve_ceiling = bool(ctx.state.capacity.ceiling)
-    is_out_of_reach = not has_curve_ceiling and lowest.runs > trusted_runs(ctx)
+    is_out_of_reach = not has_curve_ceiling and lowest.runs > pod_capacity(ctx)
     return None if is_out_of_reach else max(lowest.runs, ctx.policy.workers.min)
 
 
@@ -303,7 +303,7 @@ def has_no_slack(ctx: DecisionContext) -> bool:
 
 
 def is_paused(capacity: Capacity, now: float) -> bool:
-    """Return whether the *exploration*, in which pods try more than the trusted runs, is paused."""
+    """Return whether the *exploration*, in which pods try more than their capacity, is paused."""
     if capacity.pause is None:
         return False
     began_at = capacity.pause.at

@@ -21,7 +21,7 @@ from __future__ import annotations
 
 from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.concurrency import exploration_pause, fullness, run_time_learning, versions
-from agentscaler.core.estimators.concurrency.capacity import is_paused, trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import is_paused, pod_capacity
 from agentscaler.core.estimators.concurrency.open_calls import knee
 from agentscaler.core.estimators.concurrency.run_times import curve
 from agentscaler.core.estimators.concurrency.run_times.horizon import choose_horizon
@@ -44,7 +44,7 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
     capacity = _with_open_calls(ctx, capacity)
     if exploration_pause.runs_fail_unusually(ctx) and not is_paused(capacity, ctx.now):
         capacity = _after_failures(ctx, capacity)
-    return fullness.learn_fullness(ctx, capacity, trusted_runs(ctx))
+    return fullness.learn_fullness(ctx, capacity, pod_capacity(ctx))
 
 
 def _with_horizon(ctx: DecisionContext, capacity: Capacity) -> Capacity:

@@ -6,7 +6,7 @@ another pod template, a restart or a resize. A new version may serve more or few
 Terms:
 
 - The *proven concurrency* is the most runs per pod at which run times were seen not to rise. The *assumed concurrency*
-  is trusted without such proof.
+  is used without such proof.
 - A *ceiling* is a number of runs above which a pod only gets slower.
 - The *mixed period* is the time during and after a rollout in which the metrics may include runs of old pods. Run times
   from that period are ignored.
@@ -21,7 +21,7 @@ Example: a concurrency of 24 is proven, and the user releases a new image. The p
 
 from __future__ import annotations
 
-from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, EXPLORATION_STEP
+from agentscaler.core.estimators.concurrency.capacity import DEFAULT_WORKERS, EXPLORATION_FACTOR
 from agentscaler.core.estimators.concurrency.run_times import cohorts
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
@@ -67,16 +67,16 @@ def _for_new_version(ctx: DecisionContext, old: Capacity, mixed_until: float) ->
     """Return the capacity with which a new version starts.
 
     The run times of the old version are dropped. Its ceilings stay until they are tested again. The new version may
-    serve fewer runs, so only two thirds (1 / `EXPLORATION_STEP`) of the measured runs are assumed.
+    serve fewer runs, so only two thirds (1 / `EXPLORATION_FACTOR`) of the measured runs are assumed.
     """
     if old.has_cohort_counters is False:
         # These pods report no run times, so nothing could remove the ceiling later, or prove the concurrency again.
         return replace(old, curve=Curve(), ceiling=None)
 
     # An earlier assumption stays if it is higher, as after a second release that comes before any new proof.
-    assumed = max(old.proven_concurrency / EXPLORATION_STEP, old.assumed_concurrency or 0.0)
+    assumed = max(old.proven_concurrency / EXPLORATION_FACTOR, old.assumed_concurrency or 0.0)
     # The pods' open provider calls are a second measurement (see `knee`), to which the same rule applies.
-    runs_shown_by_calls = old.knee.ceiling or int(old.knee.runs / EXPLORATION_STEP)
+    runs_shown_by_calls = old.knee.ceiling or int(old.knee.runs / EXPLORATION_FACTOR)
 
     # If no earlier version has ever been measured, there is nothing to keep apart, and learning can start at once.
     has_measurements = old.curve.points or old.knee.levels
@@ -113,5 +113,5 @@ def with_first_observation(ctx: DecisionContext, capacity: Capacity) -> Capacity
 
 
 def _if_above_initial_workers(ctx: DecisionContext, runs: float) -> float | None:
-    """Return the runs if they exceed what a pod is trusted with anyway, else None."""
+    """Return the runs if they exceed the capacity that is assumed anyway, else None."""
     return runs if runs > (ctx.policy.workers.initial or DEFAULT_WORKERS) else None

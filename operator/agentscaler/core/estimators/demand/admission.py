@@ -5,11 +5,11 @@ A run that a pod has admitted stays there, even if it only waits for one of the 
 could thus admit a whole burst, serve it slowly, and leave nothing for the new pods.
 
 During a burst, the operator therefore lowers the workers, and so *holds back* the excess runs in the queue. It does so
-only for pods with few *trusted runs*. Those are the runs that a pod is known or assumed to serve at full speed.
+only for pods with a low *capacity*. That is the number of runs that a pod is known or assumed to serve at full speed.
 
 Invariant: runs are held back only if they can move to pods that the operator adds, and only as many as the queues hold.
 
-Example: 2 pods have 64 workers each, and are trusted with 8 runs. A burst brings 100 runs of 60 s. Each pod admits
+Example: 2 pods have 64 workers each, and a capacity of 8 runs. A burst brings 100 runs of 60 s. Each pod admits
 2 * 8 = 16 runs, and the other 68 wait in the shared queue for the new pods.
 """
 
@@ -17,19 +17,19 @@ from __future__ import annotations
 
 from math import ceil, inf
 
-from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_STEP, trusted_runs
+from agentscaler.core.estimators.concurrency.capacity import EXPLORATION_FACTOR, pod_capacity
 from agentscaler.core.estimators.memory.fit import fit
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE, Mode
 
 ADMITTED_FACTOR = 2
-"""A pod admits at least this multiple of its trusted runs.
+"""A pod admits at least this multiple of its capacity.
 
-The agent may be able to serve more than it is trusted with, and the operator can learn that only if a pod gets more.
+The agent may be able to serve more than its known capacity, and the operator can learn that only if a pod gets more.
 """
-MAX_TRUSTED = 12
-"""Pods with more trusted runs than this keep all their workers.
+MAX_CAPACITY = 12
+"""Pods with a higher capacity than this keep all their workers.
 
 Such a pod finishes all the runs that it has admitted within a few run times, so holding runs back would gain little.
 """
@@ -38,28 +38,28 @@ BURST_GROWTH = 2
 
 
 def burst_workers(ctx: DecisionContext) -> int | None:
-    """Return the most workers per pod while the load is far above the trusted runs of all ready pods, else None.
+    """Return the most workers per pod while the load is far above the capacity of all ready pods, else None.
 
     The result is the higher of two numbers:
 
-    - The runs that a pod can start before new pods are ready. If pods start in 30 s and runs take 10 s, a pod with 8
-      trusted runs starts 8 at once and 3 * 8 more in that time, so it admits 32.
+    - The runs that a pod can start before new pods are ready. If pods start in 30 s and runs take 10 s, a pod with a
+      capacity of 8 starts 8 at once and 3 * 8 more in that time, so it admits 32.
     - The runs that would overflow the gate's queue of 100 if the burst doubled. With 80 runs per pod, those are 2 * 80
       - 100 = 60. The gate would otherwise reject them.
     """
     work = ctx.work
-    trusted = trusted_runs(ctx)
-    if work is None or trusted > MAX_TRUSTED or not _can_hold_back(ctx):
+    capacity_runs = pod_capacity(ctx)
+    if work is None or capacity_runs > MAX_CAPACITY or not _can_hold_back(ctx):
         return None
-    # The operator deliberately lets pods have up to 1.5 times their trusted runs, to learn whether they can serve more.
+    # The operator deliberately lets pods have up to 1.5 times their capacity, to learn whether they can serve more.
     # Such a load is no burst. `sustained_load` is a mean or a prediction, so the load of the newest scrape counts too.
-    if max(work.sustained_load, work.load) <= EXPLORATION_STEP * trusted * ctx.serving_pods:
+    if max(work.sustained_load, work.load) <= EXPLORATION_FACTOR * capacity_runs * ctx.serving_pods:
         return None
 
-    # A *turn* is one run time, in which a pod serves its trusted runs once. A run that the agent starts before new pods
-    # are ready gains nothing from waiting in the queue.
+    # A *turn* is one run time, in which a pod serves as many runs as its capacity. A run that the agent starts before
+    # new pods are ready gains nothing from waiting in the queue.
     turns_until_new_pods = 1 + ctx.state.startup.seconds / (ctx.value(SignalName.SERVICE_TIME) or inf)
-    useful_workers = max(ADMITTED_FACTOR, turns_until_new_pods) * trusted
+    useful_workers = max(ADMITTED_FACTOR, turns_until_new_pods) * capacity_runs
     runs_beyond_queue = BURST_GROWTH * work.load / ctx.serving_pods - DEFAULT_QUEUE_SIZE
     return ceil(max(useful_workers, runs_beyond_queue))
 

@@ -1,4 +1,4 @@
-"""Direct signs of a full pod, the trusted runs and the scout, on observations that are written by hand."""
+"""Direct signs of a full pod, the capacity and the scout, on observations that are written by hand."""
 
 from dataclasses import astuple, replace
 from math import log
@@ -9,7 +9,7 @@ from agentscaler.core.estimators.concurrency.capacity import (
     Source,
     SourcedRuns,
     lowest_ceiling,
-    trusted_runs_with_source,
+    pod_capacity_with_source,
 )
 from agentscaler.core.estimators.concurrency.refusals import FIRST_HOLD_SECONDS
 from agentscaler.core.model.capacity import Capacity
@@ -261,7 +261,7 @@ def test_a_new_image_is_assumed_to_serve_one_step_less_and_the_scout_tries_the_o
     for image in ("agent:2", "agent:3"):
         world.target = replace(world.target, image=image)
         decision = hold(world, 4, runs=20)
-        assert trusted_runs_with_source(decision.state.capacity, world.policy.workers, 64) == SourcedRuns(
+        assert pod_capacity_with_source(decision.state.capacity, world.policy.workers, 64) == SourcedRuns(
             32, Source.ASSUMED
         )
         assert decision.trial_runs >= 48
@@ -391,5 +391,5 @@ def test_the_workers_of_a_surge_at_the_maximum_replicas_leave_with_it():
         (Capacity(ceiling=12, accepted=Sample(0.0, 10.0)), WorkerPolicy(), SourcedRuns(10, Source.REFUSALS)),
     ],
 )
-def test_the_trusted_runs_name_their_source(capacity, policy, expected):
-    assert trusted_runs_with_source(capacity, policy, applied_workers=12) == expected
+def test_the_capacity_names_its_source(capacity, policy, expected):
+    assert pod_capacity_with_source(capacity, policy, applied_workers=12) == expected

@@ -6,7 +6,7 @@ from math import inf
 
 import pytest
 
-from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, trusted_runs_with_source
+from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling, pod_capacity_with_source
 from agentscaler.core.estimators.concurrency.open_calls import knee
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import LEVELS
@@ -73,13 +73,13 @@ def test_conclusions_outlast_their_evidence(pool):
 @pytest.mark.parametrize(("proven", "runs"), [(4, 5), (16, 16)])
 def test_a_ceiling_rises_to_a_concurrency_at_which_runs_are_no_slower(proven, runs):
     capacity = Capacity(proven_concurrency=proven, knee=Knee(runs=5, ceiling=5, is_suspected=True, is_certain=True))
-    assert trusted_runs_with_source(capacity, WorkerPolicy(), 64).runs == lowest_ceiling(capacity).runs == runs
+    assert pod_capacity_with_source(capacity, WorkerPolicy(), 64).runs == lowest_ceiling(capacity).runs == runs
 
 
 @pytest.mark.parametrize(("shown", "runs"), [(5, 5), (40, 8)])
 def test_slower_runs_undo_only_what_the_calls_add_to_the_default(shown, runs):
     capacity = Capacity(proven_concurrency=1, proof=(-3.0,) * len(LEVELS), knee=Knee(runs=shown))
-    assert trusted_runs_with_source(capacity, WorkerPolicy(), 64).runs == runs
+    assert pod_capacity_with_source(capacity, WorkerPolicy(), 64).runs == runs
 
 
 def service(seed, rate, **agent):

@@ -40,7 +40,7 @@ def quiet_service(**policy):
     return loop
 
 
-def test_a_pod_admits_twice_its_trusted_runs_until_new_pods_are_ready():
+def test_a_pod_admits_twice_its_capacity_until_new_pods_are_ready():
     loop = quiet_service()
     decision = loop.tick(**BURST)
     assert decision.settings.workers == 10
