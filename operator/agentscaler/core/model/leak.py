@@ -2,7 +2,7 @@
 
 A *leak* is memory that grows with a pod's age instead of its load. Memory also rises and falls with runs and garbage
 collection, so a leak shows best in the *floor*: the lowest memory in each *window* of a few minutes. Whenever the floor
-has risen by a fixed share of the memory limit, the operator records it as a *step*. The steps form the *climb*, which
+has risen by a fixed share of the memory limit, the operator records it as a *mark*. The marks form the *climb*, which
 `estimators.memory.leak.detection` checks for steady growth. `sizing.replacement` then replaces the pods.
 
 For example, the memory of one pod swings between 300 and 450 MiB, later between 350 and 500, and later between 400 and
@@ -31,7 +31,7 @@ class Floor:
     samples: int = 1
     """The number of measurements in the window so far."""
     fall_bytes: float = 0.0
-    """If this floor is a step, the largest fall of memory between it and the next step. A leak does not fall."""
+    """If this floor is a mark, the largest fall of memory between it and the next mark. A leak does not fall."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +39,8 @@ class PodClimb:
     """How one named pod has reached its current memory."""
 
     name: str
-    steps: tuple[Floor, ...]
-    """The same as `Climb.steps`, for this pod."""
+    marks: tuple[Floor, ...]
+    """The same as `Climb.marks`, for this pod."""
     window: Floor
     """The window in progress."""
 
@@ -49,7 +49,7 @@ class PodClimb:
 class Climb:
     """How the largest pod has reached its current memory."""
 
-    steps: tuple[Floor, ...] = ()
+    marks: tuple[Floor, ...] = ()
     """The floors below which memory has not fallen again, in rising order. They are a fixed amount of memory apart, and
     not a fixed time, so a few of them cover a slow leak as well as a fast one.
     """

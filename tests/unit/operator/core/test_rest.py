@@ -74,7 +74,7 @@ def leaves(value, path=""):
     elif isinstance(value, tuple):
         for index, each in enumerate(value):
             yield from leaves(each, f"{path}[{index}]")
-    elif not (path.startswith(".climb.steps") and path.endswith(".samples")):  # unused once a window is complete
+    elif not (path.startswith(".climb.marks") and path.endswith(".samples")):  # unused once a window is complete
         yield path, value
 
 

@@ -8,7 +8,7 @@ container's limit, and its allocations fail while its health check still respond
 the *memory ceiling*. It has nothing to do with the concurrency ceiling. So if memory stops growing and runs fail at the
 same time, the leak is confirmed, and the operator can replace later pods before they get that far.
 
-The history of the largest pod's memory is a list of *steps* (see `climb`). Each has the pod's lowest memory during a
+The history of the largest pod's memory is a list of *marks* (see `climb`). Each has the pod's lowest memory during a
 few minutes (`held_bytes`), and is 2.5 % of the limit above the previous one. `usable` is the container's limit, less
 the part of the agent's cache that cannot be freed.
 
@@ -22,9 +22,9 @@ before they reach 90 % of that, or 675 MiB.
 from __future__ import annotations
 
 from agentscaler.core.estimators import provider
-from agentscaler.core.estimators.memory.leak.climb import STEP_SHARE, SUSPECT_SHARE
+from agentscaler.core.estimators.memory.leak.climb import MARK_SPACING_SHARE, SUSPECT_SHARE
 from agentscaler.core.estimators.memory.leak.deadline import NEAR_CEILING_SHARE
-from agentscaler.core.estimators.memory.leak.evidence import MIN_WINDOWS, RISE_SHARE, is_next_step_overdue
+from agentscaler.core.estimators.memory.leak.evidence import MIN_WINDOWS, RISE_SHARE, is_next_mark_overdue
 from agentscaler.core.estimators.slo.misses import missed
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.leak import Floor, Leak
@@ -38,14 +38,14 @@ runs than the other pods."""
 
 def with_memory_ceiling(ctx: DecisionContext, leak: Leak | None, usable: float) -> Leak | None:
     """Confirm a suspected leak, or bring back a disproved one, if the largest pod has stopped growing and runs fail."""
-    steps = ctx.state.climb.steps
+    marks = ctx.state.climb.marks
     # During a rollout, the largest pod and the failures may belong to the previous version.
-    if not steps or ctx.target.rolling_out:
+    if not marks or ctx.target.rolling_out:
         return leak
 
-    pod_bytes = steps[-1].held_bytes
-    step_height = STEP_SHARE * usable
-    if leak is not None and 0 < leak.ceiling_bytes < pod_bytes - 2 * step_height:
+    pod_bytes = marks[-1].held_bytes
+    mark_spacing = MARK_SPACING_SHARE * usable
+    if leak is not None and 0 < leak.ceiling_bytes < pod_bytes - 2 * mark_spacing:
         # The pod has grown well beyond the supposed ceiling, so the failures had another cause.
         leak = replace(leak, ceiling_bytes=0.0)
 
@@ -53,26 +53,26 @@ def with_memory_ceiling(ctx: DecisionContext, leak: Leak | None, usable: float) 
     is_large = pod_bytes >= SUSPECT_SHARE * usable
     if not is_large or not _fails_like_a_broken_pod(ctx):
         return leak
-    suspected = leak or _leak_before_plateau(ctx, steps, usable)
-    if suspected is None or not is_next_step_overdue(ctx, suspected, _first_at_top(steps, step_height), usable):
+    suspected = leak or _leak_before_plateau(ctx, marks, usable)
+    if suspected is None or not is_next_mark_overdue(ctx, suspected, _first_at_top(marks, mark_spacing), usable):
         return leak
     # A pod has reached any ceiling that is already known, so the heap limit cannot be lower than that.
     return replace(suspected, ceiling_bytes=max(pod_bytes, suspected.ceiling_bytes), seen_at=ctx.now)
 
 
-def _first_at_top(steps: tuple[Floor, ...], step_height: float) -> Floor:
-    """Return the step since which the pod's highest memory (`peak_bytes`) has not grown.
+def _first_at_top(marks: tuple[Floor, ...], mark_spacing: float) -> Floor:
+    """Return the mark since which the pod's highest memory (`peak_bytes`) has not grown.
 
     A heap limit stops the peaks first. The lowest memory keeps rising until the runs fail, because the leak leaves less
     and less room for garbage. For example, the lowest memory of an ASP.NET Core pod rose from 373 to 416 MiB in ten
     minutes, while its peaks stayed between 410 and 417 MiB.
     """
-    top_bytes = steps[-1].peak_bytes
-    first = steps[-1]
-    for step in reversed(steps):
-        if step.peak_bytes <= top_bytes - step_height:
+    top_bytes = marks[-1].peak_bytes
+    first = marks[-1]
+    for mark in reversed(marks):
+        if mark.peak_bytes <= top_bytes - mark_spacing:
             break
-        first = step
+        first = mark
     return first
 
 
@@ -88,12 +88,12 @@ def _fails_like_a_broken_pod(ctx: DecisionContext) -> bool:
     return ctx.failed_share >= error_ratio_of_one_broken_pod
 
 
-def _leak_before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], usable: float) -> Leak | None:
+def _leak_before_plateau(ctx: DecisionContext, marks: tuple[Floor, ...], usable: float) -> Leak | None:
     """Reconstruct the leak that a plateau has disproved, if the largest pod is at that plateau.
 
     Runs can begin to fail long after the growth has ended, because a runtime first reuses the memory of its garbage.
     """
-    last = steps[-1]
+    last = marks[-1]
     # The plateau is recorded a little above the memory at which growth stopped, so a pod near it counts as being there.
     plateau_bytes = ctx.state.usage.plateau_bytes  # 0 if there is none
     is_at_plateau = 0 < NEAR_CEILING_SHARE * plateau_bytes <= last.held_bytes
@@ -102,7 +102,7 @@ def _leak_before_plateau(ctx: DecisionContext, steps: tuple[Floor, ...], usable:
 
     # The rate of the leak follows from how long the pod took to rise by a quarter of its usable memory.
     rise = RISE_SHARE * usable
-    first = next((step for step in reversed(steps) if step.held_bytes <= last.held_bytes - rise), None)
+    first = next((mark for mark in reversed(marks) if mark.held_bytes <= last.held_bytes - rise), None)
     # A restarted operator has not seen the climb, and assumes the fastest one. The next pod shows the real rate.
     seconds = MIN_WINDOWS * ctx.policy.window_seconds if first is None else last.at - first.at
     return Leak(rise / seconds, seconds, seen_at=ctx.now, image=ctx.target.image)

@@ -8,7 +8,8 @@ Terms:
 
 - A pod's *floor* is its lowest memory within a few minutes, and its *peak* is the highest. The *swing* is how far the
   peaks are above the floor, for example because of garbage.
-- A *step* is a recorded floor. `climb` records one whenever the floor has risen by 2.5 % of the limit (`STEP_SHARE`).
+- A *mark* is a recorded floor. `climb` records one whenever the floor has risen by 2.5 % of the limit
+  (`MARK_SPACING_SHARE`).
 - The *usable memory* is the container's limit, less the part of the agent's cache that cannot be freed.
 - A *round* is the replacement of one pod: a new pod starts, reports its first metrics, and the old pod drains.
 
@@ -23,7 +24,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.core.estimators.memory.leak.climb import STEP_SHARE, usable_bytes
+from agentscaler.core.estimators.memory.leak.climb import MARK_SPACING_SHARE, usable_bytes
 from agentscaler.core.estimators.memory.leak.deadline import (
     PEAK_SHARE,
     REPLACE_SHARE,
@@ -83,40 +84,40 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
     pod of the past, which has far more room. The size of a run is only a rough estimate here. The result therefore
     limits only bursts, and always leaves enough workers for the usual load.
 
-    For example, 1,000 MiB are usable, and a run needs 20 MiB. At its last step, the pod had 4 runs and a peak of
+    For example, 1,000 MiB are usable, and a run needs 20 MiB. At its last mark, the pod had 4 runs and a peak of
     875 MiB. That leaves 975 - 875 = 100 MiB. With a margin of 25 % per run, 4 more runs fit, so the result is at least
     8.
     """
     has_kept_pod = ctx.state.leak is not None and bool(ctx.state.leak.kept_pod)
     # These describe the largest pod, which is taken to be the kept one.
-    steps = ctx.state.climb.steps
+    marks = ctx.state.climb.marks
     latest_minutes = ctx.state.climb.window
     work = ctx.work
-    if not has_kept_pod or not steps or latest_minutes is None or work is None:
+    if not has_kept_pod or not marks or latest_minutes is None or work is None:
         return None
 
     usable = usable_bytes(ctx)
-    last_step = steps[-1]
+    last_mark = marks[-1]
     run_bytes = run_bytes_despite_leak(ctx)
-    # The latest minutes show a fall of memory sooner than the steps do.
-    floor_bytes = min(last_step.held_bytes, latest_minutes.held_bytes)
+    # The latest minutes show a fall of memory sooner than the marks do.
+    floor_bytes = min(last_mark.held_bytes, latest_minutes.held_bytes)
     is_fuller_than_other_pods_get = floor_bytes > REPLACE_SHARE * usable
     if not run_bytes or not is_fuller_than_other_pods_get:
         return None
 
-    free_bytes = _fillable_bytes(usable) - last_step.peak_bytes
-    runs_that_fit = int(last_step.runs + free_bytes / (MARGIN_FACTOR * run_bytes))
+    free_bytes = _fillable_bytes(usable) - last_mark.peak_bytes
+    runs_that_fit = int(last_mark.runs + free_bytes / (MARGIN_FACTOR * run_bytes))
 
     # The load has to fit into the maximum replicas, less the one that a replacement needs.
     workers_for_load = MARGIN_FACTOR * work.sustained_load / max(ctx.policy.replicas.max - 1, 1)
     # The workers also keep the service's initial capacity, and cover the runs that the pod is known to have held.
-    min_workers = max(_min_workers_with_kept_pod(ctx), last_step.runs, workers_for_load)
+    min_workers = max(_min_workers_with_kept_pod(ctx), last_mark.runs, workers_for_load)
     return max(ceil(min_workers), runs_that_fit)
 
 
 def _fillable_bytes(usable: float) -> float:
-    """Return the usable memory less the height of one step, by which the pod can grow before the next step shows it."""
-    return (1.0 - STEP_SHARE) * usable
+    """Return the usable memory less one spacing, by which the pod can grow before the next mark shows it."""
+    return (1.0 - MARK_SPACING_SHARE) * usable
 
 
 def _min_workers_with_kept_pod(ctx: DecisionContext) -> int:

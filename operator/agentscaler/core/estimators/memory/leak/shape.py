@@ -14,7 +14,7 @@ Terms:
 
 - A *floor* is the lowest memory of a pod within a window of about 2 minutes, and a *peak* is the highest. A `Floor` has
   them as `held_bytes` and `peak_bytes`, with the mean `runs` of the busiest pod.
-- A *step* is a floor that is clearly above the previous step. The *climb* is the sequence of steps, and its *rise* is
+- A *mark* is a floor that is clearly above the previous mark. The *climb* is the sequence of marks, and its *rise* is
   the difference between the last and the first one.
 - The *pace* is the growth of memory per second.
 - The *usable memory* is the container's limit, less the part of the agent's cache that cannot be freed.
@@ -55,22 +55,22 @@ RELIEVED_RUNS_SHARE = 0.65
 """A pod has been relieved if its runs have fallen below this share of those at the start of the climb."""
 
 
-def looks_like_leak(steps: tuple[Floor, ...], usable_bytes: float) -> bool:
-    """Return whether the climb from the first to the last of these steps passes all checks."""
-    first = steps[0]
-    last = steps[-1]
+def looks_like_leak(marks: tuple[Floor, ...], usable_bytes: float) -> bool:
+    """Return whether the climb from the first to the last of these marks passes all checks."""
+    first = marks[0]
+    last = marks[-1]
     rise = last.held_bytes - first.held_bytes
-    if _load_may_explain(first, last, rise) or _has_jump(steps, rise) or _has_large_fall(steps, rise):
+    if _load_may_explain(first, last, rise) or _has_jump(marks, rise) or _has_large_fall(marks, rise):
         return False
 
     # Two checks wait for stronger evidence: those of the peaks and of a slowing pace. A nearly full pod has no time
     # left for that, so they do not apply to it.
     is_relieved = max(last.runs, 1.0) < RELIEVED_RUNS_SHARE * first.runs
     is_nearly_full = last.held_bytes >= (RELIEVED_SHARE if is_relieved else NEARLY_FULL_SHARE) * usable_bytes
-    if not is_nearly_full and _has_flat_peaks(steps, rise):
+    if not is_nearly_full and _has_flat_peaks(marks, rise):
         return False
 
-    paces = _relative_pace_of_thirds(steps, rise)
+    paces = _relative_pace_of_thirds(marks, rise)
     is_steady = all(MIN_PACE <= pace <= MAX_PACE for pace in paces)
     keeps_its_pace = paces[-1] >= SLOWING_SHARE * paces[0]
     return is_steady and (is_nearly_full or keeps_its_pace)
@@ -89,44 +89,44 @@ def _load_may_explain(first: Floor, last: Floor, rise: float) -> bool:
     return explainable_bytes > rise / 2
 
 
-def _has_jump(steps: tuple[Floor, ...], rise: float) -> bool:
-    """Return whether a single step accounts for more than half of the rise."""
-    return any(later.held_bytes - earlier.held_bytes > rise / 2 for earlier, later in pairwise(steps))
+def _has_jump(marks: tuple[Floor, ...], rise: float) -> bool:
+    """Return whether more than half of the rise lies between two consecutive marks."""
+    return any(later.held_bytes - earlier.held_bytes > rise / 2 for earlier, later in pairwise(marks))
 
 
-def _has_large_fall(steps: tuple[Floor, ...], rise: float) -> bool:
+def _has_large_fall(marks: tuple[Floor, ...], rise: float) -> bool:
     """Return whether memory has fallen by a large share of the rise at some time."""
-    return any(step.fall_bytes > MAX_FALL_SHARE * rise for step in steps)
+    return any(mark.fall_bytes > MAX_FALL_SHARE * rise for mark in marks)
 
 
-def _has_flat_peaks(steps: tuple[Floor, ...], rise: float) -> bool:
+def _has_flat_peaks(marks: tuple[Floor, ...], rise: float) -> bool:
     """Return whether the peaks have hardly risen with the floors.
 
     The metrics show whichever pod is the largest at each moment. If pods collect their garbage at different times, some
     pod is always large, so the floor rises without a leak. The peaks stay the same in that case, whereas a leak raises
     them too.
     """
-    middle = len(steps) // 2
-    early_peak = max(step.peak_bytes for step in steps[:middle])
-    late_peak = max(step.peak_bytes for step in steps[middle:])
+    middle = len(marks) // 2
+    early_peak = max(mark.peak_bytes for mark in marks[:middle])
+    late_peak = max(mark.peak_bytes for mark in marks[middle:])
     return late_peak - early_peak < MIN_PEAK_RISE_SHARE * rise
 
 
-def _relative_pace_of_thirds(steps: tuple[Floor, ...], rise: float) -> list[float]:
+def _relative_pace_of_thirds(marks: tuple[Floor, ...], rise: float) -> list[float]:
     """Return the pace in each third of the climb's duration, as a multiple of the mean pace."""
-    first = steps[0]
-    last = steps[-1]
+    first = marks[0]
+    last = marks[-1]
     seconds = last.at - first.at
     boundaries = (
         first.held_bytes,
-        _bytes_at(steps, first.at + seconds / 3),
-        _bytes_at(steps, first.at + seconds * 2 / 3),
+        _bytes_at(marks, first.at + seconds / 3),
+        _bytes_at(marks, first.at + seconds * 2 / 3),
         last.held_bytes,
     )
     return [3 * (end - start) / rise for start, end in pairwise(boundaries)]
 
 
-def _bytes_at(steps: tuple[Floor, ...], at: float) -> float:
-    """Return the floor at a time within the climb, by linear interpolation between two steps."""
-    before, after = next((earlier, later) for earlier, later in pairwise(steps) if later.at >= at)
+def _bytes_at(marks: tuple[Floor, ...], at: float) -> float:
+    """Return the floor at a time within the climb, by linear interpolation between two marks."""
+    before, after = next((earlier, later) for earlier, later in pairwise(marks) if later.at >= at)
     return before.held_bytes + (after.held_bytes - before.held_bytes) * (at - before.at) / (after.at - before.at)

@@ -138,7 +138,7 @@ def test_rising_load_is_not_a_leak(is_returned: bool, seed: int) -> None:
     service = aging(lambda _: BASE_MIB, fixed, seed=seed, pods=1, rate=lambda at: 0.2 + at / 400)
     service.agent.memory = lambda pod: BASE_MIB + 20 * (len(pod.running) if is_returned else pod.peak_runs)
     service.run(2700)
-    assert max(each.held_bytes for each in service.state.climb.steps) > 0.6 * LIMIT_MIB * MIB
+    assert max(each.held_bytes for each in service.state.climb.marks) > 0.6 * LIMIT_MIB * MIB
     assert service.share(ConditionType.MEMORY_LEAK) == 0
 
 
