@@ -4,13 +4,13 @@ A Kubernetes Service picks a pod at random, so runs can wait at one pod while an
 detects such *separate queues*. Each pod then has to meet the queue-wait objective on its own, and needs more headroom
 than pods that share a queue. This module computes how much, with a textbook model of a queue.
 
-The *load* is here the mean number of running runs in one pod. A run is *late* if it waits for longer than the target of
-the queue-wait objective.
+The *safe load* is a load per pod. It is a mean, and counts only the runs that have a worker. A run is *late* if it
+waits for longer than the target of the queue-wait objective.
 
 Invariant: the safe load is below the pod's workers, but at least a quarter of them.
 
 Example: the objective is a p95 wait of 5 s, and runs take 10 s. Then 5 % of the runs may wait for longer than 0.5 run
-times. A pod with 8 workers reaches that share at a load of about 5.2 runs.
+times. A pod with 8 workers reaches that share at about 5.2 running runs.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from math import ceil, sqrt
 
-from agentscaler.core.estimators.slo.means import mean_load, run_rate
+from agentscaler.core.estimators.slo.means import mean_in_flight, run_rate
 from agentscaler.core.estimators.slo.measurement import targets
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.misses import Objective
@@ -109,7 +109,7 @@ def earned_runs(search: Search) -> float:
 
 def most_useful_replicas(ctx: DecisionContext) -> int:
     """Return the replicas above which each would be mostly idle."""
-    return ceil(mean_load(ctx) / MIN_CONCURRENCY)
+    return ceil(mean_in_flight(ctx) / MIN_CONCURRENCY)
 
 
 def steady_rate(ctx: DecisionContext) -> float:

@@ -1,16 +1,17 @@
-"""What are the rate of runs, the run time and the load of a service, with less noise than one scrape has?
+"""What are the rate of runs, the run time and the runs in flight of a service, with less noise than one scrape has?
 
 The rules that compare a service before and after a change of its pods need steadier numbers than one scrape gives. A
-long average has little noise, but it lags behind a change. A short one is current, but noisy. The rate and the load
-therefore start from a long average, which is then moved just far enough to be within the noise of a shorter one.
+long average has little noise, but it lags behind a change. A short one is current, but noisy. The rate and the runs
+in flight therefore start from a long average, which is then moved just far enough to be within the noise of a shorter
+one.
 
-In this file, the *load* is the number of runs in flight in the whole service. *Drift* is a real but small change of the
-run time, such as a model provider that gets a little slower.
+The runs in flight are those of the whole service. Unlike the load, they exclude queued runs. *Drift* is a real but
+small change of the run time, such as a model provider that gets a little slower.
 
-Invariant: the lag of a long average never puts the rate or the load further from the latest data than chance explains.
+Invariant: the lag of a long average never puts either value further from the latest data than chance explains.
 
-For example, 2 runs per second that take 10 s each are a load of 20 runs (Little's law). If the last five scrapes show
-18 runs on average, chance explains the difference, and the load is 20. If they show 45, it is at least 45 - 6 = 39.
+For example, 2 runs per second that take 10 s each are 20 runs in flight (Little's law). If the last five scrapes show
+18 runs on average, chance explains the difference, and the result is 20. If they show 45, it is at least 45 - 6 = 39.
 """
 
 from __future__ import annotations
@@ -93,7 +94,7 @@ def is_slower_than(ctx: DecisionContext, usual_seconds: float) -> bool:
 
 
 @last_result
-def mean_load(ctx: DecisionContext) -> float:
+def mean_in_flight(ctx: DecisionContext) -> float:
     """Return the mean number of runs in flight in the whole service.
 
     The steadiest estimate is the rate of runs times their duration (Little's law), but it lags by minutes. It is
