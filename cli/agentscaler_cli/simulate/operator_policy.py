@@ -29,7 +29,7 @@ from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Breaker
 from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.call_sequence import CALL_MEDIAN_SECONDS
 from agentscaler_cli.simulate.engine.model import MEGABYTE, RESILIENCE4J, Variant, Workers
 from agentscaler_cli.simulate.engine.scrape import COUNTERS, View
@@ -50,7 +50,7 @@ GAUGES = (
     *(
         (name, column, MEGABYTE if source.unit == "bytes" else 1.0)
         for name, source in CATALOGUE.items()
-        if (column := name.name.lower().removesuffix("_bytes")) in c.GAUGES
+        if (column := name.name.lower().removesuffix("_bytes")) in layout.GAUGES
     ),
     (SignalName.PODS_REPORTING, "pods", 1.0),
     (SignalName.TARGETS_UP, "pods", 1.0),
@@ -139,7 +139,7 @@ class Agentscaler:
         self._counted: tuple[Floats, Floats] | None = None
         self._counted_at = 0.0
         self._sees_calls = variant.calls is not None
-        self._call_counters = [np.zeros((len(LEVELS), c.CALL_COUNTERS))] * 2
+        self._call_counters = [np.zeros((len(LEVELS), layout.CALL_COUNTERS))] * 2
 
     def _with_overrides(self, policy: Policy) -> Policy:
         if not self.tune_breaker:
@@ -284,12 +284,12 @@ class Agentscaler:
     def _late(self, view: View, at: float) -> Signal:
         assert self.policy is not None
         objective = self.policy.objectives.queue_wait
-        if objective is None or objective.target_seconds not in c.BUCKETS:
+        if objective is None or objective.target_seconds not in layout.BUCKETS:
             return EMPTY
         counts = view.increases("queue_wait", self.policy.window_seconds)
         if counts is None:
             return EMPTY
-        within = c.BUCKETS.index(objective.target_seconds) + 1
+        within = layout.BUCKETS.index(objective.target_seconds) + 1
         started = counts.sum()
         return Signal(float(counts[within:].sum() / started), Health.FRESH, at) if started > 0 else IDLE
 
@@ -313,7 +313,7 @@ def _levels(increase: Floats) -> tuple[tuple[Level, ...], float]:
     """Return the levels that have runs, and the sum of squares."""
     rows = increase.tolist()
     levels = tuple(Level(level, runs, logs) for level, (runs, logs, _) in zip(LEVELS, rows, strict=True) if runs)
-    return levels, sum(row[c.COHORT_SQUARES] for row in rows)
+    return levels, sum(row[layout.COHORT_SQUARES] for row in rows)
 
 
 def _peer_signals(view: View, at: float) -> dict[SignalName, Signal]:
@@ -344,4 +344,4 @@ def _distribution(view: View) -> tuple[tuple[float, float], ...]:
     if counts is None or counts.sum() <= 0:
         return ()
     shares = np.cumsum(counts) / counts.sum()
-    return tuple(zip(c.BUCKETS, (float(share) for share in shares[:-1]), strict=True))
+    return tuple(zip(layout.BUCKETS, (float(share) for share in shares[:-1]), strict=True))

@@ -10,7 +10,7 @@ from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
 from agentscaler.core.model.settings import Breaker
 from agentscaler_cli.simulate import policies
 from agentscaler_cli.simulate.baselines.clairvoyant import clairvoyant_hours
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import RESILIENCE4J, Variant, Workers
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.workload import Workload, draw
@@ -56,18 +56,18 @@ class Timeline:
 
 
 _NOTED = {
-    "running": c.RUNNING_N,
-    "queued": c.QUEUED_N,
-    "wanted": c.WANTED,
-    "workers": c.WORKERS,
-    "arrived": c.ARRIVED,
-    "late": c.LATE,
-    "timed_out": c.TIMED_OUT_N,
-    "failed": c.FAILED_N,
-    "lost": c.KILLED_N,
-    "refused": c.REFUSED_N,
-    "oom_kills": c.OOM_KILLS,
-    "violations": c.VIOLATIONS,
+    "running": layout.RUNNING_N,
+    "queued": layout.QUEUED_N,
+    "wanted": layout.WANTED,
+    "workers": layout.WORKERS,
+    "arrived": layout.ARRIVED,
+    "late": layout.LATE,
+    "timed_out": layout.TIMED_OUT_N,
+    "failed": layout.FAILED_N,
+    "lost": layout.KILLED_N,
+    "refused": layout.REFUSED_N,
+    "oom_kills": layout.OOM_KILLS,
+    "violations": layout.VIOLATIONS,
 }
 
 
@@ -156,7 +156,7 @@ def play(
         now += policy.interval_seconds
     world.advance(end)
     hours = world.billed_seconds() / 3600
-    world.state.world[c.NEXT_SCRAPE] = inf
+    world.state.world[layout.NEXT_SCRAPE] = inf
     world.advance(end + max(LAST_WAITS_SECONDS, variant.model.queue_timeout_seconds))
     return world, Actions(changes, worker_changes), hours
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import numpy as np
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import Routing
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.world import World
@@ -153,20 +153,23 @@ def score(
     hindsight_hours: float | None = None,
 ) -> Row:
     """Compute the row of a finished simulation."""
-    s, workload, variant = world.state, world.workload, world.variant
+    state, workload, variant = world.state, world.workload, world.variant
     n, hours = len(workload), workload.duration_seconds / 3600
-    ints = {name: int(s.ints[index]) for name, index in _COUNTS.items()}
+    ints = {name: int(state.ints[index]) for name, index in _COUNTS.items()}
     outages = workload.outages
     in_outage = int((outages.share_at(workload.requests["arrival"]) > 0).sum())
     minutes = float((outages.end - outages.begin).sum()) / 60
 
-    measured = s.arrival >= variant.warm_up_seconds
-    latency = s.latency[measured & (s.fate == c.DONE)]
+    measured = state.arrival >= variant.warm_up_seconds
+    latency = state.latency[measured & (state.fate == layout.DONE)]
     p50, p95 = np.percentile(latency, [50, 95]).tolist() if len(latency) else (None, None)
     pod_seconds = 3600 * replica_hours - world.warm_up_pod_seconds
 
-    avoidable, quick = measured & (s.doomed == 0), s.service <= variant.model.quick_seconds
-    long, felt = avoidable & ~quick, np.where(s.fate == c.DONE, s.latency, variant.model.queue_timeout_seconds)
+    avoidable, quick = measured & (state.doomed == 0), state.service <= variant.model.quick_seconds
+    long, felt = (
+        avoidable & ~quick,
+        np.where(state.fate == layout.DONE, state.latency, variant.model.queue_timeout_seconds),
+    )
 
     def percent(count: int) -> float:
         return 100.0 * count / n
@@ -181,34 +184,34 @@ def score(
         outages=variant.outages,
         scrape_seconds=variant.scrape_seconds,
         late_percent=percent(ints["late"] + ints["timed_out"]),
-        violation_percent=percent(int(s.ints[c.VIOLATIONS])),
+        violation_percent=percent(int(state.ints[layout.VIOLATIONS])),
         cost_ratio=replica_hours / clairvoyant_hours if clairvoyant_hours else None,
         cost_ratio_hindsight=replica_hours / hindsight_hours if hindsight_hours else None,
         replica_hours=replica_hours,
         actions_per_hour=len(actions.replicas) / hours,
         reversals_per_hour=actions.reversals / hours,
         worker_changes_per_hour=actions.workers / hours,
-        oom_kills=int(s.ints[c.OOM_KILLS]),
+        oom_kills=int(state.ints[layout.OOM_KILLS]),
         lost_percent=percent(ints["lost"]),
-        wasted_calls_percent=100.0 * int(s.ints[c.WASTED_CALLS]) / in_outage if in_outage else 0.0,
+        wasted_calls_percent=100.0 * int(state.ints[layout.WASTED_CALLS]) / in_outage if in_outage else 0.0,
         offered=n,
-        unavoidable_percent=percent(int(s.ints[c.UNAVOIDABLE])),
-        lost_seconds=float(s.world[c.LOST_SECONDS]),
-        wasted_calls=int(s.ints[c.WASTED_CALLS]),
+        unavoidable_percent=percent(int(state.ints[layout.UNAVOIDABLE])),
+        lost_seconds=float(state.world[layout.LOST_SECONDS]),
+        wasted_calls=int(state.ints[layout.WASTED_CALLS]),
         wasted_calls_when_down=_wasted_when_down(world),
-        wasted_calls_per_outage_minute=int(s.ints[c.WASTED_CALLS]) / minutes if minutes else 0.0,
+        wasted_calls_per_outage_minute=int(state.ints[layout.WASTED_CALLS]) / minutes if minutes else 0.0,
         tokens_billed_percent=_billed(world),
-        healthy_refusals=int(s.ints[c.HEALTHY_REFUSALS]),
+        healthy_refusals=int(state.ints[layout.HEALTHY_REFUSALS]),
         recovery_seconds=_longest_late_period(world),
         routing=variant.routing.value,
         p50_seconds=p50,
         p95_seconds=p95,
-        failed_percent=100.0 * int((s.fate[measured] > c.DONE).sum()) / max(int(measured.sum()), 1),
+        failed_percent=100.0 * int((state.fate[measured] > layout.DONE).sum()) / max(int(measured.sum()), 1),
         mean_pods=pod_seconds / (workload.duration_seconds - variant.warm_up_seconds),
-        crowded_percent=percent(int(s.ints[c.CROWDED_N])),
+        crowded_percent=percent(int(state.ints[layout.CROWDED_N])),
         long_p95_seconds=_p95(felt[long]),
         quick_p95_seconds=_p95(felt[avoidable & quick]),
-        long_failed_percent=100.0 * int((s.fate[long] != c.DONE).sum()) / max(int(long.sum()), 1),
+        long_failed_percent=100.0 * int((state.fate[long] != layout.DONE).sum()) / max(int(long.sum()), 1),
         **ints,
     )
 
@@ -218,32 +221,32 @@ def _p95(seconds: Floats) -> float:
 
 
 _COUNTS = {
-    "late": c.LATE,
-    "timed_out": c.TIMED_OUT_N,
-    "failed": c.FAILED_N,
-    "lost": c.KILLED_N,
-    "refused": c.REFUSED_N,
-    "abandoned": c.ABANDONED_N,
+    "late": layout.LATE,
+    "timed_out": layout.TIMED_OUT_N,
+    "failed": layout.FAILED_N,
+    "lost": layout.KILLED_N,
+    "refused": layout.REFUSED_N,
+    "abandoned": layout.ABANDONED_N,
 }
 
 
 def _billed(world: World) -> float | None:
-    fresh, cached = (float(world.state.world[n]) for n in (c.TOKENS_FRESH, c.TOKENS_CACHED))
+    fresh, cached = (float(world.state.world[n]) for n in (layout.TOKENS_FRESH, layout.TOKENS_CACHED))
     return 100.0 * (fresh + CACHED_PRICE * cached) / (fresh + cached) if fresh + cached > 0 else None
 
 
 def _wasted_when_down(world: World) -> int:
-    s = world.state
-    failed = s.fate == c.FAILED
-    sent = s.arrival[failed] + s.wait[failed]
+    state = world.state
+    failed = state.fate == layout.FAILED
+    sent = state.arrival[failed] + state.wait[failed]
     return int((world.workload.outages.share_at(sent) >= 1.0).sum())
 
 
 def _longest_late_period(world: World) -> float:
     """Return the longest stretch of minutes in which more than 1 % of arrivals waited too long, in seconds."""
-    s, arrival = world.state, world.workload.requests["arrival"]
+    state, arrival = world.state, world.workload.requests["arrival"]
     minute = (arrival // 60).astype(np.int64)
-    late = (s.wait > s.constants[c.LATE_AFTER]).astype(np.float64)
+    late = (state.wait > state.constants[layout.LATE_AFTER]).astype(np.float64)
     offered = np.bincount(minute)
     bad = np.bincount(minute, weights=late) > 0.01 * np.maximum(offered, 1)
     edges = np.diff(np.concatenate([[0], bad.astype(np.int8), [0]]))

@@ -10,7 +10,7 @@ from typing import Final
 import numpy as np
 from numpy.typing import NDArray
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.world import World
 from agentscaler_cli.simulate.run import Timeline
@@ -105,15 +105,15 @@ def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: flo
         return known
 
     billed = np.interp(edges, seconds, [0.0, *noted.pod_seconds, 3600.0 * replica_hours])
-    kills = np.interp(edges, seconds, [0.0, *noted.oom_kills, float(s.ints[c.OOM_KILLS])])
-    spared, fates = s.doomed == 0, {"timed_out": c.TIMED_OUT, "failed": c.FAILED, "killed": c.KILLED}
-    fates["refused"] = c.REFUSED
-    fate = np.where(s.fate == c.ABANDONED, c.TIMED_OUT, s.fate)
+    kills = np.interp(edges, seconds, [0.0, *noted.oom_kills, float(s.ints[layout.OOM_KILLS])])
+    spared, fates = s.doomed == 0, {"timed_out": layout.TIMED_OUT, "failed": layout.FAILED, "killed": layout.KILLED}
+    fates["refused"] = layout.REFUSED
+    fate = np.where(s.fate == layout.ABANDONED, layout.TIMED_OUT, s.fate)
     badly = np.isin(fate, list(fates.values()))
     return Steps(
         step_seconds=step_seconds,
         arrivals=np.bincount(step, minlength=n).astype(np.float64),
-        late=count(spared & ~badly & (s.wait > s.constants[c.LATE_AFTER])),
+        late=count(spared & ~badly & (s.wait > s.constants[layout.LATE_AFTER])),
         **{name: count(spared & (fate == value)) for name, value in fates.items()},
         unavoidable=count(~spared & badly),
         running=gauge(noted.running),

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.state import State
 
@@ -10,78 +10,78 @@ NOT_HELD = -1
 
 
 @compiled
-def has_cache(s: State, p: int) -> bool:
+def has_cache(state: State, pod: int) -> bool:
     """Return whether a cache is simulated for this pod."""
-    return bool(s.constants[c.ITEM_MB] > 0 and p < s.newer.shape[0])
+    return bool(state.constants[layout.ITEM_MB] > 0 and pod < state.newer.shape[0])
 
 
 @compiled
-def holds(s: State, p: int, r: int) -> bool:
-    """Return whether the pod caches the first item of request `r`."""
-    first = s.item_offsets[r]
-    if not has_cache(s, p) or first == s.item_offsets[r + 1]:
+def holds(state: State, pod: int, request: int) -> bool:
+    """Return whether the pod caches the first item of the request."""
+    first = state.item_offsets[request]
+    if not has_cache(state, pod) or first == state.item_offsets[request + 1]:
         return False
-    return bool(s.older[p, s.items[first]] != NOT_HELD)
+    return bool(state.older[pod, state.items[first]] != NOT_HELD)
 
 
 @compiled
-def clear_cache(s: State, p: int) -> None:
+def clear_cache(state: State, pod: int) -> None:
     """Empty the pod's cache. The last index of the linked lists is their sentinel in both directions."""
-    s.pods[p, c.CACHE_MB] = 0.0
-    if not has_cache(s, p):
+    state.pods[pod, layout.CACHE_MB] = 0.0
+    if not has_cache(state, pod):
         return
-    end = s.newer.shape[1] - 1
+    end = state.newer.shape[1] - 1
     for item in range(end):
-        s.older[p, item] = NOT_HELD
-    s.older[p, end] = end
-    s.newer[p, end] = end
+        state.older[pod, item] = NOT_HELD
+    state.older[pod, end] = end
+    state.newer[pod, end] = end
 
 
 @compiled
-def _take_out(s: State, p: int, item: int) -> None:
-    older, newer = s.older[p, item], s.newer[p, item]
-    s.newer[p, older] = newer
-    s.older[p, newer] = older
-    s.older[p, item] = NOT_HELD
-    s.pods[p, c.CACHE_MB] -= s.constants[c.ITEM_MB]
+def _take_out(state: State, pod: int, item: int) -> None:
+    older, newer = state.older[pod, item], state.newer[pod, item]
+    state.newer[pod, older] = newer
+    state.older[pod, newer] = older
+    state.older[pod, item] = NOT_HELD
+    state.pods[pod, layout.CACHE_MB] -= state.constants[layout.ITEM_MB]
 
 
 @compiled
-def shrink_cache(s: State, p: int) -> None:
+def shrink_cache(state: State, pod: int) -> None:
     """Evict items until the cache is within its current limit."""
-    if not has_cache(s, p):
+    if not has_cache(state, pod):
         return
-    end = s.newer.shape[1] - 1
-    while s.pods[p, c.CACHE_MB] > s.world[c.CACHE_LIMIT_MB] and s.newer[p, end] != end:
-        _take_out(s, p, s.newer[p, end])
-        s.counters[p, c.CACHE_EVICTIONS] += 1
+    end = state.newer.shape[1] - 1
+    while state.pods[pod, layout.CACHE_MB] > state.world[layout.CACHE_LIMIT_MB] and state.newer[pod, end] != end:
+        _take_out(state, pod, state.newer[pod, end])
+        state.counters[pod, layout.CACHE_EVICTIONS] += 1
 
 
 @compiled
-def look_up(s: State, p: int, r: int) -> float:
-    """Return the input tokens that the cache saves for request `r`: those of its leading cached items.
+def look_up(state: State, pod: int, request: int) -> float:
+    """Return the input tokens that the cache saves for the request: those of its leading cached items.
 
     Afterwards, the request's items are the most recently used ones.
     """
-    if not has_cache(s, p):
-        return float(s.base_cached[r])
-    end = s.newer.shape[1] - 1
+    if not has_cache(state, pod):
+        return float(state.base_cached[request])
+    end = state.newer.shape[1] - 1
     leading, spared = True, 0.0
-    for at in range(s.item_offsets[r], s.item_offsets[r + 1]):
-        item = s.items[at]
-        held = s.older[p, item] != NOT_HELD
+    for at in range(state.item_offsets[request], state.item_offsets[request + 1]):
+        item = state.items[at]
+        held = state.older[pod, item] != NOT_HELD
         leading = leading and held
         if leading:
-            spared += s.item_tokens[r]
+            spared += state.item_tokens[request]
         if held:
-            _take_out(s, p, item)
-            s.counters[p, c.CACHE_HITS] += 1
+            _take_out(state, pod, item)
+            state.counters[pod, layout.CACHE_HITS] += 1
         else:
-            s.counters[p, c.CACHE_MISSES] += 1
-        newest = s.older[p, end]
-        s.older[p, item], s.newer[p, item] = newest, end
-        s.newer[p, newest] = item
-        s.older[p, end] = item
-        s.pods[p, c.CACHE_MB] += s.constants[c.ITEM_MB]
-    shrink_cache(s, p)
-    return float(min(spared, s.input_tokens[r]))
+            state.counters[pod, layout.CACHE_MISSES] += 1
+        newest = state.older[pod, end]
+        state.older[pod, item], state.newer[pod, item] = newest, end
+        state.newer[pod, newest] = item
+        state.older[pod, end] = item
+        state.pods[pod, layout.CACHE_MB] += state.constants[layout.ITEM_MB]
+    shrink_cache(state, pod)
+    return float(min(spared, state.input_tokens[request]))

@@ -29,46 +29,46 @@ def pool_late(
     late_after, give_up_after = limits
     ready, ordered, ends, workers = pods
     seconds = len(ready)
-    n = len(arrival)
+    requests = len(arrival)
     longest = seconds + 1
-    first, nxt, running, late, billed = 0, 0, 0, 0, 0.0
-    for t in range(seconds):
-        running -= ends[t]
-        while nxt < n and arrival[nxt] < t + 1:
-            nxt += 1
-        while first < nxt and t + 1 - arrival[first] > give_up_after:
+    first, arrived, running, late, billed = 0, 0, 0, 0, 0.0
+    for second in range(seconds):
+        running -= ends[second]
+        while arrived < requests and arrival[arrived] < second + 1:
+            arrived += 1
+        while first < arrived and second + 1 - arrival[first] > give_up_after:
             first += 1
             late += 1
-        free = ready[t] * workers - running
-        while free > 0 and first < nxt:
+        free = ready[second] * workers - running
+        while free > 0 and first < arrived:
             # Started as soon as a slot is free in this second.
-            wait = max(0.0, t - arrival[first])
+            wait = max(0.0, second - arrival[first])
             late += wait > late_after
-            end = int(max(arrival[first], float(t)) + service[first] + 0.5)
-            ends[min(max(end, t + 1), longest)] += 1
+            end = int(max(arrival[first], float(second)) + service[first] + 0.5)
+            ends[min(max(end, second + 1), longest)] += 1
             first += 1
             running += 1
             free -= 1
-        billed += max(ordered[t], -(-running // workers))
+        billed += max(ordered[second], -(-running // workers))
         if late > max_late:
             return late, np.inf
-    return late + (nxt - first), billed
+    return late + (arrived - first), billed
 
 
 @compiled
 def in_service(arrival: Floats, service: Floats, load: Floats) -> None:
     """Add to `load` the mean concurrency in each second, assuming that every request starts on arrival."""
     seconds = len(load)
-    for i in range(len(arrival)):
-        begin, end = arrival[i], min(arrival[i] + service[i], float(seconds))
-        a, b = int(begin), int(end)
-        if a >= seconds:
+    for request in range(len(arrival)):
+        begin, end = arrival[request], min(arrival[request] + service[request], float(seconds))
+        first, last = int(begin), int(end)
+        if first >= seconds:
             continue
-        if a == b:
-            load[a] += end - begin
+        if first == last:
+            load[first] += end - begin
             continue
-        load[a] += a + 1 - begin
-        for t in range(a + 1, b):
-            load[t] += 1.0
-        if b < seconds:
-            load[b] += end - b
+        load[first] += first + 1 - begin
+        for second in range(first + 1, last):
+            load[second] += 1.0
+        if last < seconds:
+            load[last] += end - last

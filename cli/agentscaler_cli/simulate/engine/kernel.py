@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import admits, breaker_state
 from agentscaler_cli.simulate.engine.caches import shrink_cache
 from agentscaler_cli.simulate.engine.cohorts import change_horizon, scrape_cohorts
@@ -19,303 +19,313 @@ from agentscaler_cli.simulate.engine.state import SHARED, State
 
 
 @inlined
-def push(s: State, q: int, r: int) -> None:
+def push(state: State, queue: int, request: int) -> None:
     """Insert a request into a queue by arrival time. A rerouted request can be older than those already queued."""
     before, after = -1, -1
-    if s.queue_length[q] > 0:
-        if s.arrival[s.queue_tail[q]] <= s.arrival[r]:
-            before = s.queue_tail[q]
+    if state.queue_length[queue] > 0:
+        if state.arrival[state.queue_tail[queue]] <= state.arrival[request]:
+            before = state.queue_tail[queue]
         else:
-            after = s.queue_head[q]
-            while s.arrival[after] <= s.arrival[r]:
-                before, after = after, s.behind[after]
-    s.behind[r] = after
+            after = state.queue_head[queue]
+            while state.arrival[after] <= state.arrival[request]:
+                before, after = after, state.behind[after]
+    state.behind[request] = after
     if before < 0:
-        s.queue_head[q] = r
+        state.queue_head[queue] = request
     else:
-        s.behind[before] = r
+        state.behind[before] = request
     if after < 0:
-        s.queue_tail[q] = r
-    s.queue_length[q] += 1
-    s.ints[c.QUEUED_N] += q < c.LANE_QUEUES
+        state.queue_tail[queue] = request
+    state.queue_length[queue] += 1
+    state.ints[layout.QUEUED_N] += queue < layout.LANE_QUEUES
 
 
 @inlined
-def pop(s: State, q: int) -> int:
+def pop(state: State, queue: int) -> int:
     """Remove and return the first request of a queue."""
-    r = s.queue_head[q]
-    s.queue_head[q] = s.behind[r]
-    s.queue_length[q] -= 1
-    s.ints[c.QUEUED_N] -= q < c.LANE_QUEUES
-    return int(r)
+    request = state.queue_head[queue]
+    state.queue_head[queue] = state.behind[request]
+    state.queue_length[queue] -= 1
+    state.ints[layout.QUEUED_N] -= queue < layout.LANE_QUEUES
+    return int(request)
 
 
 @compiled
-def refuse(s: State, r: int, t: float) -> None:
+def refuse(state: State, request: int, now: float) -> None:
     """Reject a request because of an open circuit breaker."""
-    s.queue_counters[c.REJECTED_BREAKER] += 1
-    if outage_share(s, t) == 0.0:
-        s.ints[c.HEALTHY_REFUSALS] += 1
-    if t > s.arrival[r]:
-        note_wait(s, t - s.arrival[r])
-    conclude(s, r, c.REFUSED)
+    state.queue_counters[layout.REJECTED_BREAKER] += 1
+    if outage_share(state, now) == 0.0:
+        state.ints[layout.HEALTHY_REFUSALS] += 1
+    if now > state.arrival[request]:
+        note_wait(state, now - state.arrival[request])
+    conclude(state, request, layout.REFUSED)
 
 
 @compiled
-def overflow(s: State, r: int) -> None:
+def overflow(state: State, request: int) -> None:
     """Reject a request because the queue is full."""
-    s.queue_counters[c.REJECTED] += 1
-    conclude(s, r, c.REFUSED)
+    state.queue_counters[layout.REJECTED] += 1
+    conclude(state, request, layout.REFUSED)
 
 
 @compiled
-def give_up(s: State, q: int, t: float) -> None:
+def give_up(state: State, queue: int, now: float) -> None:
     """Time out the first request of a queue."""
-    r = pop(s, q)
-    s.wait[r] = t - s.arrival[r]
-    note_wait(s, t - s.arrival[r])
-    conclude(s, r, c.TIMED_OUT)
+    request = pop(state, queue)
+    state.wait[request] = now - state.arrival[request]
+    note_wait(state, now - state.arrival[request])
+    conclude(state, request, layout.TIMED_OUT)
 
 
 @compiled
-def serve_own(s: State, p: int, t: float) -> None:
+def serve_own(state: State, pod: int, now: float) -> None:
     """Start requests from a pod's own queue while it has free workers."""
-    while s.queue_length[p] > 0 and s.pod_ints[p, c.STATUS] == c.READY:
-        if runs_in(s, p) >= s.ints[c.WORKERS]:
+    while state.queue_length[pod] > 0 and state.pod_ints[pod, layout.STATUS] == layout.READY:
+        if runs_in(state, pod) >= state.ints[layout.WORKERS]:
             return
-        r = pop(s, p)
-        if admits(s, p, t):
-            start_run(s, p, r, t)
+        request = pop(state, pod)
+        if admits(state, pod, now):
+            start_run(state, pod, request, now)
         else:
-            refuse(s, r, t)
-    while s.queue_length[p] > 0 and s.pod_ints[p, c.STATUS] != c.READY:
-        push(s, SHARED, pop(s, p))  # The pod was killed, and its clients retry.
+            refuse(state, request, now)
+    while state.queue_length[pod] > 0 and state.pod_ints[pod, layout.STATUS] != layout.READY:
+        push(state, SHARED, pop(state, pod))  # The pod was killed, and its clients retry.
 
 
 @compiled
-def serve(s: State, t: float) -> None:
+def serve(state: State, now: float) -> None:
     """Route the requests in the shared queue to pods, until no pod can take one."""
-    while s.queue_length[SHARED] > 0:
-        p = route(s, s.queue_head[SHARED], t)
-        if p == NO_POD:
+    while state.queue_length[SHARED] > 0:
+        pod = route(state, state.queue_head[SHARED], now)
+        if pod == NO_POD:
             return
-        r = pop(s, SHARED)
-        if p == REJECT:
-            refuse(s, r, t)
-        elif runs_in(s, p) < s.ints[c.WORKERS]:
-            start_run(s, p, r, t)
-        elif s.queue_length[p] < s.constants[c.QUEUE_SIZE] or s.queue_length[p] < queue_room(s, ready_pods(s), t):
-            push(s, p, r)
+        request = pop(state, SHARED)
+        if pod == REJECT:
+            refuse(state, request, now)
+        elif runs_in(state, pod) < state.ints[layout.WORKERS]:
+            start_run(state, pod, request, now)
+        elif state.queue_length[pod] < state.constants[layout.QUEUE_SIZE] or state.queue_length[pod] < queue_room(
+            state, ready_pods(state), now
+        ):
+            push(state, pod, request)
         else:
-            overflow(s, r)
+            overflow(state, request)
 
 
 @inlined
-def submit(s: State, r: int, t: float) -> None:
-    """Start or queue request `r` as a run, unless the queue is full."""
-    queued, size = s.queue_length[SHARED], s.constants[c.QUEUE_SIZE]
-    if queued >= size and queued >= queue_room(s, ready_pods(s), t) * ready_pods(s):
-        overflow(s, r)
+def submit(state: State, request: int, now: float) -> None:
+    """Start or queue the request as a run, unless the queue is full."""
+    queued, size = state.queue_length[SHARED], state.constants[layout.QUEUE_SIZE]
+    if queued >= size and queued >= queue_room(state, ready_pods(state), now) * ready_pods(state):
+        overflow(state, request)
         return
-    push(s, SHARED, r)
-    serve(s, t)
+    push(state, SHARED, request)
+    serve(state, now)
 
 
 @compiled
-def serve_lane(s: State, p: int, t: float) -> None:
-    """Pass on the quick calls that have reached pod `p`, until one has to wait for a place."""
-    q = c.LANE_QUEUES + p
-    while s.queue_length[q] > 0:
-        how = treatment(s, p, t) if s.pod_ints[p, c.STATUS] == c.READY and admits(s, p, t) else AS_RUN
-        if t - s.arrival[s.queue_head[q]] > s.constants[c.GIVE_UP_AFTER]:
-            give_up(s, q, t)
+def serve_lane(state: State, pod: int, now: float) -> None:
+    """Pass on the quick calls that have reached the pod, until one has to wait for a place."""
+    queue = layout.LANE_QUEUES + pod
+    while state.queue_length[queue] > 0:
+        how = (
+            treatment(state, pod, now)
+            if state.pod_ints[pod, layout.STATUS] == layout.READY and admits(state, pod, now)
+            else AS_RUN
+        )
+        if now - state.arrival[state.queue_head[queue]] > state.constants[layout.GIVE_UP_AFTER]:
+            give_up(state, queue, now)
         elif how == WAIT:
             return
         elif how == AS_RUN:
-            submit(s, pop(s, q), t)
+            submit(state, pop(state, queue), now)
         else:
-            start_request(s, p, pop(s, q), t, how == TAKE_PLACE)
+            start_request(state, pod, pop(state, queue), now, how == TAKE_PLACE)
 
 
 @compiled
-def reroute(s: State, p: int, t: float) -> None:
+def reroute(state: State, pod: int, now: float) -> None:
     """Move the queue of a pod that no longer accepts runs to other pods."""
-    while s.queue_length[p] > 0:
-        push(s, SHARED, pop(s, p))
-    serve(s, t)
+    while state.queue_length[pod] > 0:
+        push(state, SHARED, pop(state, pod))
+    serve(state, now)
 
 
 @inlined
-def _exported_runs(s: State, p: int) -> int:
+def _exported_runs(state: State, pod: int) -> int:
     """Return the value of the pod's in-flight gauge."""
-    if s.constants[c.HIDES_WAIT] > 0:
-        return int(s.pod_ints[p, c.ACTIVE] + s.pod_ints[p, c.UNPOOLED])
-    return runs_in(s, p)
+    if state.constants[layout.HIDES_WAIT] > 0:
+        return int(state.pod_ints[pod, layout.ACTIVE] + state.pod_ints[pod, layout.UNPOOLED])
+    return runs_in(state, pod)
 
 
 @compiled
-def scrape(s: State, t: float) -> None:
+def scrape(state: State, now: float) -> None:
     """Record what Prometheus reads from all pods that have started."""
-    here = s.ints[c.SCRAPES] % s.rows.shape[0]
-    before = (s.ints[c.SCRAPES] - 1) % s.rows.shape[0]
-    row = s.rows[here]
+    here = state.ints[layout.SCRAPES] % state.rows.shape[0]
+    before = (state.ints[layout.SCRAPES] - 1) % state.rows.shape[0]
+    row = state.rows[here]
     busy, serving, fullest, worst, memory, cache = 0.0, 0.0, 0.0, 0.0, 0.0, 0.0
-    pods, serving_pods, state, accepted = 0, 0, 0, np.inf
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        if s.pod_ints[p, c.STATUS] == c.STARTING:
+    pods, serving_pods, worst_breaker, accepted = 0, 0, 0, np.inf
+    for position in range(state.ints[layout.LIVE]):
+        pod = state.live[position]
+        if state.pod_ints[pod, layout.STATUS] == layout.STARTING:
             continue
-        pass_time(s, p, t)
-        scrape_cohorts(s, p, t)
-        runs = _exported_runs(s, p)
+        pass_time(state, pod, now)
+        scrape_cohorts(state, pod, now)
+        runs = _exported_runs(state, pod)
         pods += 1
         busy += runs
-        if s.pod_ints[p, c.STATUS] == c.READY:
+        if state.pod_ints[pod, layout.STATUS] == layout.READY:
             serving += runs
             serving_pods += 1
         fullest = max(fullest, runs)
-        held = reported_memory(s, p)
+        held = reported_memory(state, pod)
         memory += held
         worst = max(worst, held)
-        cache = max(cache, s.pods[p, c.CACHE_MB])
-        state = max(state, breaker_state(s, p, t))
-        accepted = min(accepted, accepted_concurrency(s, p, t))
-        seen = s.pod_ints[p, c.EXPORTED] == 1
-        for n in range(c.POD_COUNTERS):
+        cache = max(cache, state.pods[pod, layout.CACHE_MB])
+        worst_breaker = max(worst_breaker, breaker_state(state, pod, now))
+        accepted = min(accepted, accepted_concurrency(state, pod, now))
+        seen = state.pod_ints[pod, layout.EXPORTED] == 1
+        for column in range(layout.POD_COUNTERS):
             if seen:
-                s.totals[n] += s.counters[p, n] - s.exported[p, n]
-            s.exported[p, n] = s.counters[p, n]
-        s.pod_ints[p, c.EXPORTED] = 1
-        s.pod_ints[p, c.BUSY_BEFORE] = s.pod_ints[p, c.BUSY_SCRAPED]
-        s.pod_ints[p, c.BUSY_SCRAPED] = runs
-    row[0], row[1], row[2], row[3], row[4] = busy, serving, fullest, s.ints[c.QUEUED_N], pods
-    row[5], row[6], row[7] = worst, memory / pods if pods > 0 else 0.0, s.ints[c.WORKERS]
-    row[8], row[9], row[10], row[11] = state, cache, s.ints[c.LIVE], serving_pods
+                state.totals[column] += state.counters[pod, column] - state.exported[pod, column]
+            state.exported[pod, column] = state.counters[pod, column]
+        state.pod_ints[pod, layout.EXPORTED] = 1
+        state.pod_ints[pod, layout.BUSY_BEFORE] = state.pod_ints[pod, layout.BUSY_SCRAPED]
+        state.pod_ints[pod, layout.BUSY_SCRAPED] = runs
+    row[0], row[1], row[2], row[3], row[4] = busy, serving, fullest, state.ints[layout.QUEUED_N], pods
+    row[5], row[6], row[7] = worst, memory / pods if pods > 0 else 0.0, state.ints[layout.WORKERS]
+    row[8], row[9], row[10], row[11] = worst_breaker, cache, state.ints[layout.LIVE], serving_pods
     row[12] = accepted if accepted < np.inf else 0.0
-    for n in range(c.N_GAUGES):
-        row[c.N_GAUGES + n] = row[n] + (s.rows[before, c.N_GAUGES + n] if s.ints[c.SCRAPES] > 0 else 0.0)
-    for n in range(c.POD_COUNTERS):
-        row[c.POD_PART + n] = s.totals[n]
-    for n in range(c.QUEUE_COUNTERS):
-        row[c.QUEUE_PART + n] = s.queue_counters[n]
-    s.ints[c.SCRAPES] += 1
-    s.world[c.NEXT_SCRAPE] += s.constants[c.SCRAPE_EVERY]
+    for column in range(layout.N_GAUGES):
+        row[layout.N_GAUGES + column] = row[column] + (
+            state.rows[before, layout.N_GAUGES + column] if state.ints[layout.SCRAPES] > 0 else 0.0
+        )
+    for column in range(layout.POD_COUNTERS):
+        row[layout.POD_PART + column] = state.totals[column]
+    for column in range(layout.QUEUE_COUNTERS):
+        row[layout.QUEUE_PART + column] = state.queue_counters[column]
+    state.ints[layout.SCRAPES] += 1
+    state.world[layout.NEXT_SCRAPE] += state.constants[layout.SCRAPE_EVERY]
 
 
 @compiled
-def apply_settings(s: State, t: float) -> None:
+def apply_settings(state: State, now: float) -> None:
     """Apply the pending settings to all pods."""
-    s.world[c.SETTINGS_AT] = np.inf
-    s.ints[c.WORKERS] = s.ints[c.NEW_WORKERS]
-    s.ints[c.PREFERRED_RUNS] = s.ints[c.NEW_PREFERRED_RUNS]
-    s.ints[c.TRIAL_RUNS] = s.ints[c.NEW_TRIAL_RUNS]
-    change_horizon(s, t)
-    for n in range(c.BREAKER_FIELDS):
-        s.breaker[n] = s.new_breaker[n]
-    s.world[c.CACHE_LIMIT_MB] = s.world[c.NEW_CACHE_MB]
-    for j in range(s.ints[c.LIVE] - 1, -1, -1):
-        p = s.live[j]
-        if s.pod_ints[p, c.STATUS] != c.STARTING:
-            shrink_cache(s, p)
-            serve_own(s, p, t)
-    serve(s, t)
+    state.world[layout.SETTINGS_AT] = np.inf
+    state.ints[layout.WORKERS] = state.ints[layout.NEW_WORKERS]
+    state.ints[layout.PREFERRED_RUNS] = state.ints[layout.NEW_PREFERRED_RUNS]
+    state.ints[layout.TRIAL_RUNS] = state.ints[layout.NEW_TRIAL_RUNS]
+    change_horizon(state, now)
+    for column in range(layout.BREAKER_FIELDS):
+        state.breaker[column] = state.new_breaker[column]
+    state.world[layout.CACHE_LIMIT_MB] = state.world[layout.NEW_CACHE_MB]
+    for position in range(state.ints[layout.LIVE] - 1, -1, -1):
+        pod = state.live[position]
+        if state.pod_ints[pod, layout.STATUS] != layout.STARTING:
+            shrink_cache(state, pod)
+            serve_own(state, pod, now)
+    serve(state, now)
 
 
 @inlined
-def arrive(s: State, t: float) -> None:
+def arrive(state: State, now: float) -> None:
     """Process the arrival of the next request."""
-    r = s.ints[c.ARRIVED]
-    s.ints[c.ARRIVED] += 1
-    p = receiving_pod(s, r, t) if may_use_lane(s, r) else NO_POD
-    if p < 0:
-        submit(s, r, t)
+    request = state.ints[layout.ARRIVED]
+    state.ints[layout.ARRIVED] += 1
+    pod = receiving_pod(state, request, now) if may_use_lane(state, request) else NO_POD
+    if pod < 0:
+        submit(state, request, now)
     else:
-        push(s, c.LANE_QUEUES + p, r)
-        serve_lane(s, p, t)
+        push(state, layout.LANE_QUEUES + pod, request)
+        serve_lane(state, pod, now)
 
 
 @inlined
-def _next_pod(s: State) -> tuple[float, int]:
+def _next_pod(state: State) -> tuple[float, int]:
     """Return the time of the next pod event, and the pod."""
-    at, pod = np.inf, -1
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        due = min(s.pods[p, c.NEXT], s.pods[p, c.DEADLINE])
+    at, next_pod = np.inf, -1
+    for position in range(state.ints[layout.LIVE]):
+        pod = state.live[position]
+        due = min(state.pods[pod, layout.NEXT], state.pods[pod, layout.DEADLINE])
         if due < at:
-            at, pod = due, p
-    return at, pod
+            at, next_pod = due, pod
+    return at, next_pod
 
 
 @inlined
-def _next_give_up(s: State) -> tuple[float, int]:
+def _next_give_up(state: State) -> tuple[float, int]:
     """Return the time of the next queue timeout, and the queue."""
-    if s.ints[c.QUEUED_N] == 0:
+    if state.ints[layout.QUEUED_N] == 0:
         return np.inf, SHARED
-    at, queue = np.inf, SHARED
-    if s.queue_length[SHARED] > 0:
-        at = s.arrival[s.queue_head[SHARED]]
-    if s.constants[c.ROUTING] != c.ROUTE_SHARED:
-        for j in range(s.ints[c.LIVE]):
-            p = s.live[j]
-            if s.queue_length[p] > 0 and s.arrival[s.queue_head[p]] < at:
-                at, queue = s.arrival[s.queue_head[p]], p
-    return max(at + s.constants[c.GIVE_UP_AFTER], s.world[c.NOW]), queue
+    at, next_queue = np.inf, SHARED
+    if state.queue_length[SHARED] > 0:
+        at = state.arrival[state.queue_head[SHARED]]
+    if state.constants[layout.ROUTING] != layout.ROUTE_SHARED:
+        for position in range(state.ints[layout.LIVE]):
+            pod = state.live[position]
+            if state.queue_length[pod] > 0 and state.arrival[state.queue_head[pod]] < at:
+                at, next_queue = state.arrival[state.queue_head[pod]], pod
+    return max(at + state.constants[layout.GIVE_UP_AFTER], state.world[layout.NOW]), next_queue
 
 
 @inlined
-def _on_pod_event(s: State, p: int, t: float) -> None:
+def _on_pod_event(state: State, pod: int, now: float) -> None:
     """Process a pod event, and give the capacity that it frees to queued requests."""
-    pod_event(s, p, t)
-    if s.pod_ints[p, c.STATUS] != c.READY and s.queue_length[p] > 0:
-        reroute(s, p, t)
-    if s.ints[c.QUEUED_N] > 0:
-        serve_own(s, p, t)
-        serve(s, t)
-    if s.queue_length[c.LANE_QUEUES + p] > 0:
-        serve_lane(s, p, t)
+    pod_event(state, pod, now)
+    if state.pod_ints[pod, layout.STATUS] != layout.READY and state.queue_length[pod] > 0:
+        reroute(state, pod, now)
+    if state.ints[layout.QUEUED_N] > 0:
+        serve_own(state, pod, now)
+        serve(state, now)
+    if state.queue_length[layout.LANE_QUEUES + pod] > 0:
+        serve_lane(state, pod, now)
 
 
 @compiled
-def _on_timer(s: State, t: float) -> None:
+def _on_timer(state: State, now: float) -> None:
     """Process a timer: pending settings, a scrape, or the per-second statistics."""
-    if t == s.world[c.SETTINGS_AT]:
-        apply_settings(s, t)
-    elif t == s.world[c.NEXT_SCRAPE]:
-        scrape(s, t)
+    if now == state.world[layout.SETTINGS_AT]:
+        apply_settings(state, now)
+    elif now == state.world[layout.NEXT_SCRAPE]:
+        scrape(state, now)
     else:
-        s.seconds[s.ints[c.SECONDS_LIVE] % c.SECONDS_KEPT] = s.world[c.INTEGRAL]
-        s.ints[c.SECONDS_LIVE] += 1
-        s.world[c.NEXT_SECOND] += 1.0
+        state.seconds[state.ints[layout.SECONDS_LIVE] % layout.SECONDS_KEPT] = state.world[layout.INTEGRAL]
+        state.ints[layout.SECONDS_LIVE] += 1
+        state.world[layout.NEXT_SECOND] += 1.0
 
 
 @inlined
-def _in_system(s: State) -> int:
+def _in_system(state: State) -> int:
     """Count the requests that Knative's activator and the proxies of ready pods see, without draining pods."""
-    return int(s.ints[c.RUNNING_N] - s.ints[c.LEAVING_RUNS] + s.ints[c.QUEUED_N])
+    return int(state.ints[layout.RUNNING_N] - state.ints[layout.LEAVING_RUNS] + state.ints[layout.QUEUED_N])
 
 
 @compiled
-def advance(s: State, until: float) -> None:
+def advance(state: State, until: float) -> None:
     """Run the simulation up to the given time."""
     while True:
-        if s.constants[c.DEPENDENCY_LIMIT] < np.inf:
-            share_dependency(s)
-        pod_at, pod = _next_pod(s)
-        queue_at, queue = _next_give_up(s)
-        clock_at = min(s.world[c.SETTINGS_AT], s.world[c.NEXT_SCRAPE], s.world[c.NEXT_SECOND])
-        request = s.ints[c.ARRIVED]
-        arrival_at = s.arrival[request] if request < len(s.arrival) else np.inf
-        t = min(pod_at, queue_at, clock_at, arrival_at)
-        now = min(t, until)
-        s.world[c.INTEGRAL] += (now - s.world[c.NOW]) * _in_system(s)
-        s.world[c.NOW] = now
-        if t > until:
+        if state.constants[layout.DEPENDENCY_LIMIT] < np.inf:
+            share_dependency(state)
+        pod_at, pod = _next_pod(state)
+        queue_at, queue = _next_give_up(state)
+        clock_at = min(
+            state.world[layout.SETTINGS_AT], state.world[layout.NEXT_SCRAPE], state.world[layout.NEXT_SECOND]
+        )
+        request = state.ints[layout.ARRIVED]
+        arrival_at = state.arrival[request] if request < len(state.arrival) else np.inf
+        event_at = min(pod_at, queue_at, clock_at, arrival_at)
+        now = min(event_at, until)
+        state.world[layout.INTEGRAL] += (now - state.world[layout.NOW]) * _in_system(state)
+        state.world[layout.NOW] = now
+        if event_at > until:
             return
-        if t == pod_at:
-            _on_pod_event(s, pod, t)
-        elif t == clock_at:
-            _on_timer(s, t)
-        elif t == queue_at:
-            give_up(s, queue, t)
+        if event_at == pod_at:
+            _on_pod_event(state, pod, event_at)
+        elif event_at == clock_at:
+            _on_timer(state, event_at)
+        elif event_at == queue_at:
+            give_up(state, queue, event_at)
         else:
-            arrive(s, t)
+            arrive(state, event_at)

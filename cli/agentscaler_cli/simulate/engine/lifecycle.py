@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import reset_breaker
 from agentscaler_cli.simulate.engine.caches import clear_cache
 from agentscaler_cli.simulate.engine.compiled import compiled, inlined
@@ -16,235 +16,257 @@ from agentscaler_cli.simulate.engine.overload import PROBE_SECONDS, answer_probe
 from agentscaler_cli.simulate.engine.routing import drop_connections
 from agentscaler_cli.simulate.engine.state import State
 
-UNKNOWN = c.MAX_WORKERS + 1
+UNKNOWN = layout.MAX_WORKERS + 1
 """Stands for the runs of a pod that has not been scraped yet, so that it does not rank as idle."""
 
 
 @compiled
-def conclude(s: State, r: int, fate: int) -> None:
+def conclude(state: State, request: int, fate: int) -> None:
     """Record an unsuccessful request. It is at most one violation, and none if the provider would fail it anyway."""
-    s.fate[r] = fate
-    if fate == c.TIMED_OUT:
-        s.ints[c.TIMED_OUT_N] += 1
-    elif fate in (c.FAILED, c.DECLINED):
-        s.ints[c.FAILED_N] += 1
-    elif fate == c.KILLED:
-        s.ints[c.KILLED_N] += 1
-    elif fate == c.REFUSED:
-        s.ints[c.REFUSED_N] += 1
-    elif fate == c.ABANDONED:
-        s.ints[c.ABANDONED_N] += 1
-    if s.doomed[r]:
-        s.ints[c.UNAVOIDABLE] += 1
-    elif not s.wait[r] > s.constants[c.LATE_AFTER] or fate == c.TIMED_OUT:
-        s.ints[c.VIOLATIONS] += 1
+    state.fate[request] = fate
+    if fate == layout.TIMED_OUT:
+        state.ints[layout.TIMED_OUT_N] += 1
+    elif fate in (layout.FAILED, layout.DECLINED):
+        state.ints[layout.FAILED_N] += 1
+    elif fate == layout.KILLED:
+        state.ints[layout.KILLED_N] += 1
+    elif fate == layout.REFUSED:
+        state.ints[layout.REFUSED_N] += 1
+    elif fate == layout.ABANDONED:
+        state.ints[layout.ABANDONED_N] += 1
+    if state.doomed[request]:
+        state.ints[layout.UNAVOIDABLE] += 1
+    elif not state.wait[request] > state.constants[layout.LATE_AFTER] or fate == layout.TIMED_OUT:
+        state.ints[layout.VIOLATIONS] += 1
 
 
 @inlined
-def pass_time(s: State, p: int, t: float) -> None:
-    """Advance the pod's own clock, its counters, its memory samples and its probes to `t`."""
-    passed = t - s.pods[p, c.SEEN]
-    if s.constants[c.CALL_GRID] > 0 and passed > 0:
-        count_open_calls(s, p, passed)
-    s.pods[p, c.CLOCK] += passed * s.pods[p, c.SPEED]
-    cores = s.pods[p, c.CPU] * s.world[c.DEPENDENCY_SPEED] + s.pods[p, c.RESOURCE_BUSY] * s.constants[c.RESOURCE_CORES]
-    s.counters[p, c.CPU_SECONDS] += passed * min(cores, s.constants[c.CPU_LIMIT])
-    s.pods[p, c.SEEN] = t
-    if s.pods[p, c.SAMPLE_AT] <= t:
-        take_samples(s, p, t)
-    if s.pods[p, c.PROBE_AT] <= t:
-        answer_probes(s, p, t)
+def pass_time(state: State, pod: int, now: float) -> None:
+    """Advance the pod's own clock, its counters, its memory samples and its probes to `now`."""
+    passed = now - state.pods[pod, layout.SEEN]
+    if state.constants[layout.CALL_GRID] > 0 and passed > 0:
+        count_open_calls(state, pod, passed)
+    state.pods[pod, layout.CLOCK] += passed * state.pods[pod, layout.SPEED]
+    cores = (
+        state.pods[pod, layout.CPU] * state.world[layout.DEPENDENCY_SPEED]
+        + state.pods[pod, layout.RESOURCE_BUSY] * state.constants[layout.RESOURCE_CORES]
+    )
+    state.counters[pod, layout.CPU_SECONDS] += passed * min(cores, state.constants[layout.CPU_LIMIT])
+    state.pods[pod, layout.SEEN] = now
+    if state.pods[pod, layout.SAMPLE_AT] <= now:
+        take_samples(state, pod, now)
+    if state.pods[pod, layout.PROBE_AT] <= now:
+        answer_probes(state, pod, now)
 
 
 @compiled
-def oldest_waiting(s: State, p: int) -> int:
+def oldest_waiting(state: State, pod: int) -> int:
     """Return the slot of the run that arrived first among those that wait for the pool, or -1."""
     oldest = -1
-    for k in range(s.pod_ints[p, c.BUSY]):
-        if s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
+    for slot in range(state.pod_ints[pod, layout.BUSY]):
+        if state.slot_ints[pod, slot, layout.OUTCOME] != layout.NOT_SENT:
             continue
-        if oldest < 0 or s.slot_ints[p, k, c.REQUEST] < s.slot_ints[p, oldest, c.REQUEST]:
-            oldest = k
+        if oldest < 0 or state.slot_ints[pod, slot, layout.REQUEST] < state.slot_ints[pod, oldest, layout.REQUEST]:
+            oldest = slot
     return oldest
 
 
 @compiled
-def next_timeout(s: State, p: int) -> tuple[float, int]:
+def next_timeout(state: State, pod: int) -> tuple[float, int]:
     """Return when the next run of the pod times out, at its client or in its wait for the pool, and its slot."""
-    at, slot = np.inf, -1
-    for k in range(s.pod_ints[p, c.BUSY]):
-        r = s.slot_ints[p, k, c.REQUEST]
-        due = s.arrival[r] + s.constants[c.TIMEOUT]
-        if s.slot_ints[p, k, c.OUTCOME] == c.NOT_SENT:
-            due = min(due, s.arrival[r] + s.wait[r] + s.constants[c.POOL_TIMEOUT])
-        elif s.constants[c.HIDES_WAIT] > 0:
+    at, next_slot = np.inf, -1
+    for slot in range(state.pod_ints[pod, layout.BUSY]):
+        request = state.slot_ints[pod, slot, layout.REQUEST]
+        due = state.arrival[request] + state.constants[layout.TIMEOUT]
+        if state.slot_ints[pod, slot, layout.OUTCOME] == layout.NOT_SENT:
+            due = min(due, state.arrival[request] + state.wait[request] + state.constants[layout.POOL_TIMEOUT])
+        elif state.constants[layout.HIDES_WAIT] > 0:
             continue  # A thread does not notice that its client has left.
         if due < at:
-            at, slot = due, k
-    return at, slot
+            at, next_slot = due, slot
+    return at, next_slot
 
 
 @inlined
-def plan(s: State, p: int) -> None:
+def plan(state: State, pod: int) -> None:
     """Compute the pod's speed and the time of its next event."""
-    cpu, most = s.pods[p, c.CPU], s.constants[c.CPU_LIMIT]
-    pace = s.pods[p, c.PACE] * (s.constants[c.COLD_PACE] if s.pods[p, c.WARMS_AT] < np.inf else 1.0)
-    s.pods[p, c.SPEED] = pace * min(most / cpu if cpu > most else 1.0, s.world[c.DEPENDENCY_SPEED], contend(s, p))
+    cpu, most = state.pods[pod, layout.CPU], state.constants[layout.CPU_LIMIT]
+    pace = state.pods[pod, layout.PACE] * (
+        state.constants[layout.COLD_PACE] if state.pods[pod, layout.WARMS_AT] < np.inf else 1.0
+    )
+    state.pods[pod, layout.SPEED] = pace * min(
+        most / cpu if cpu > most else 1.0, state.world[layout.DEPENDENCY_SPEED], contend(state, pod)
+    )
     first = np.inf
-    for k in range(s.pod_ints[p, c.BUSY]):
-        for e in range(c.SLOT_TIMES):
-            first = min(first, s.slot_times[p, k, e])
-    s.pods[p, c.NEXT] = s.pods[p, c.SEEN] + max(first - s.pods[p, c.CLOCK], 0.0) / s.pods[p, c.SPEED]
-    s.pods[p, c.OVERDUE_AT] = next_overdue(s, p) if s.pod_ints[p, c.LANE_CALLS] > 0 else np.inf
-    s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.WARMS_AT], s.pods[p, c.OVERDUE_AT])
-    s.pods[p, c.ABANDON_AT] = np.inf
-    if min(s.constants[c.TIMEOUT], s.constants[c.POOL_TIMEOUT]) < np.inf:
-        s.pods[p, c.ABANDON_AT] = max(next_timeout(s, p)[0], s.pods[p, c.SEEN])
-        s.pods[p, c.NEXT] = min(s.pods[p, c.NEXT], s.pods[p, c.ABANDON_AT])
+    for slot in range(state.pod_ints[pod, layout.BUSY]):
+        for column in range(layout.SLOT_TIMES):
+            first = min(first, state.slot_times[pod, slot, column])
+    state.pods[pod, layout.NEXT] = (
+        state.pods[pod, layout.SEEN] + max(first - state.pods[pod, layout.CLOCK], 0.0) / state.pods[pod, layout.SPEED]
+    )
+    state.pods[pod, layout.OVERDUE_AT] = (
+        next_overdue(state, pod) if state.pod_ints[pod, layout.LANE_CALLS] > 0 else np.inf
+    )
+    state.pods[pod, layout.NEXT] = min(
+        state.pods[pod, layout.NEXT], state.pods[pod, layout.WARMS_AT], state.pods[pod, layout.OVERDUE_AT]
+    )
+    state.pods[pod, layout.ABANDON_AT] = np.inf
+    if min(state.constants[layout.TIMEOUT], state.constants[layout.POOL_TIMEOUT]) < np.inf:
+        state.pods[pod, layout.ABANDON_AT] = max(next_timeout(state, pod)[0], state.pods[pod, layout.SEEN])
+        state.pods[pod, layout.NEXT] = min(state.pods[pod, layout.NEXT], state.pods[pod, layout.ABANDON_AT])
 
 
 @compiled
-def share_dependency(s: State) -> None:
+def share_dependency(state: State) -> None:
     """Slow down all runs equally while more of them are active than the shared dependency can serve."""
-    t, limit, active = s.world[c.NOW], s.constants[c.DEPENDENCY_LIMIT], s.ints[c.ACTIVE_N]
-    limited = active > limit and s.constants[c.DEPENDENCY_FROM] <= t < s.constants[c.DEPENDENCY_UNTIL]
-    speed = (limit / active) ** (1.0 + s.constants[c.DEPENDENCY_COLLAPSE]) if limited else 1.0
-    if speed == s.world[c.DEPENDENCY_SPEED]:
+    now, limit, active = state.world[layout.NOW], state.constants[layout.DEPENDENCY_LIMIT], state.ints[layout.ACTIVE_N]
+    limited = (
+        active > limit and state.constants[layout.DEPENDENCY_FROM] <= now < state.constants[layout.DEPENDENCY_UNTIL]
+    )
+    speed = (limit / active) ** (1.0 + state.constants[layout.DEPENDENCY_COLLAPSE]) if limited else 1.0
+    if speed == state.world[layout.DEPENDENCY_SPEED]:
         return
-    for j in range(s.ints[c.LIVE]):
-        if s.pod_ints[s.live[j], c.BUSY] > 0:
-            pass_time(s, s.live[j], t)
-    s.world[c.DEPENDENCY_SPEED] = speed
-    for j in range(s.ints[c.LIVE]):
-        if s.pod_ints[s.live[j], c.BUSY] > 0:
-            plan(s, s.live[j])
+    for position in range(state.ints[layout.LIVE]):
+        if state.pod_ints[state.live[position], layout.BUSY] > 0:
+            pass_time(state, state.live[position], now)
+    state.world[layout.DEPENDENCY_SPEED] = speed
+    for position in range(state.ints[layout.LIVE]):
+        if state.pod_ints[state.live[position], layout.BUSY] > 0:
+            plan(state, state.live[position])
 
 
 @inlined
-def free_slot(s: State, p: int, k: int) -> None:
-    """Remove run `k` from the pod."""
-    last = s.pod_ints[p, c.BUSY] - 1
-    s.pods[p, c.MEM] -= s.slot_mem[p, k]
-    s.pod_ints[p, c.LANE_CALLS] -= s.slot_ints[p, k, c.IN_LANE]
-    if s.slot_ints[p, k, c.POOLED] == 0:
-        s.pod_ints[p, c.UNPOOLED] -= 1
-    elif s.slot_ints[p, k, c.OUTCOME] != c.NOT_SENT:
-        s.pod_ints[p, c.ENDED_SINCE_REFUSAL] += 1
-        s.pods[p, c.CPU] -= s.cores[s.slot_ints[p, k, c.REQUEST]]
-        s.pod_ints[p, c.ACTIVE] -= 1
-        s.ints[c.ACTIVE_N] -= 1
-    if k != last:
-        for e in range(c.SLOT_TIMES):
-            s.slot_times[p, k, e] = s.slot_times[p, last, e]
-        for e in range(c.SLOT_INTS):
-            s.slot_ints[p, k, e] = s.slot_ints[p, last, e]
-        s.slot_mem[p, k] = s.slot_mem[p, last]
-        s.slot_began[p, k] = s.slot_began[p, last]
-    s.pod_ints[p, c.BUSY] = last
-    s.ints[c.RUNNING_N] -= 1
-    if s.pod_ints[p, c.STATUS] == c.DRAINING:
-        s.ints[c.LEAVING_RUNS] -= 1
+def free_slot(state: State, pod: int, slot: int) -> None:
+    """Remove the run from the pod."""
+    last = state.pod_ints[pod, layout.BUSY] - 1
+    state.pods[pod, layout.MEM] -= state.slot_mem[pod, slot]
+    state.pod_ints[pod, layout.LANE_CALLS] -= state.slot_ints[pod, slot, layout.IN_LANE]
+    if state.slot_ints[pod, slot, layout.POOLED] == 0:
+        state.pod_ints[pod, layout.UNPOOLED] -= 1
+    elif state.slot_ints[pod, slot, layout.OUTCOME] != layout.NOT_SENT:
+        state.pod_ints[pod, layout.ENDED_SINCE_REFUSAL] += 1
+        state.pods[pod, layout.CPU] -= state.cores[state.slot_ints[pod, slot, layout.REQUEST]]
+        state.pod_ints[pod, layout.ACTIVE] -= 1
+        state.ints[layout.ACTIVE_N] -= 1
+    if slot != last:
+        for column in range(layout.SLOT_TIMES):
+            state.slot_times[pod, slot, column] = state.slot_times[pod, last, column]
+        for column in range(layout.SLOT_INTS):
+            state.slot_ints[pod, slot, column] = state.slot_ints[pod, last, column]
+        state.slot_mem[pod, slot] = state.slot_mem[pod, last]
+        state.slot_began[pod, slot] = state.slot_began[pod, last]
+    state.pod_ints[pod, layout.BUSY] = last
+    state.ints[layout.RUNNING_N] -= 1
+    if state.pod_ints[pod, layout.STATUS] == layout.DRAINING:
+        state.ints[layout.LEAVING_RUNS] -= 1
     if last == 0:
-        s.pods[p, c.MEM], s.pods[p, c.CPU] = s.constants[c.MEM_BASE], 0.0
+        state.pods[pod, layout.MEM], state.pods[pod, layout.CPU] = state.constants[layout.MEM_BASE], 0.0
 
 
 @compiled
-def lose_runs(s: State, p: int, t: float) -> None:
+def lose_runs(state: State, pod: int, now: float) -> None:
     """Fail all runs of the pod."""
-    while s.pod_ints[p, c.BUSY] > 0:
-        k = s.pod_ints[p, c.BUSY] - 1
-        r = s.slot_ints[p, k, c.REQUEST]
-        s.world[c.LOST_SECONDS] += t - s.arrival[r] - s.wait[r]
-        conclude(s, r, c.KILLED)
-        free_slot(s, p, k)
+    while state.pod_ints[pod, layout.BUSY] > 0:
+        slot = state.pod_ints[pod, layout.BUSY] - 1
+        request = state.slot_ints[pod, slot, layout.REQUEST]
+        state.world[layout.LOST_SECONDS] += now - state.arrival[request] - state.wait[request]
+        conclude(state, request, layout.KILLED)
+        free_slot(state, pod, slot)
 
 
 @compiled
-def remove_pod(s: State, p: int, t: float) -> None:
+def remove_pod(state: State, pod: int, now: float) -> None:
     """Remove the pod and stop billing it."""
-    s.pod_ints[p, c.STATUS] = c.ABSENT
-    s.world[c.BILLED] += t - s.pods[p, c.CREATED]
-    j = 0
-    while s.live[j] != p:
-        j += 1
-    s.ints[c.LIVE] -= 1
-    for i in range(j, s.ints[c.LIVE]):
-        s.live[i] = s.live[i + 1]
-    s.ints[c.VERSION] += 1
+    state.pod_ints[pod, layout.STATUS] = layout.ABSENT
+    state.world[layout.BILLED] += now - state.pods[pod, layout.CREATED]
+    position = 0
+    while state.live[position] != pod:
+        position += 1
+    state.ints[layout.LIVE] -= 1
+    for later in range(position, state.ints[layout.LIVE]):
+        state.live[later] = state.live[later + 1]
+    state.ints[layout.VERSION] += 1
 
 
 @compiled
-def _begin(s: State, p: int, t: float) -> None:
-    s.pod_ints[p, c.STATUS] = c.STARTING
-    s.pod_ints[p, c.BUSY] = 0
-    s.pod_ints[p, c.UNCOUNTED] = 0
-    s.pod_ints[p, c.REFUSALS] = 0
-    s.pod_ints[p, c.TIMED_CALLS] = 0
-    s.pod_ints[p, c.WAS_QUICK] = 0
-    s.pod_ints[p, c.BUSY_SCRAPED] = UNKNOWN
-    s.pod_ints[p, c.BUSY_BEFORE] = UNKNOWN
-    s.pods[p, c.READY_AT] = t + s.start_up[s.ints[c.STARTS] % len(s.start_up)]
-    s.ints[c.STARTS] += 1
-    s.pods[p, c.NEXT] = s.pods[p, c.READY_AT]
-    s.pods[p, c.MEM], s.pods[p, c.CPU] = s.constants[c.MEM_BASE], 0.0
-    clear_cache(s, p)
-    s.pods[p, c.SPEED] = 1.0
-    reset_breaker(s, p)
-    s.ints[c.VERSION] += 1
+def _begin(state: State, pod: int, now: float) -> None:
+    state.pod_ints[pod, layout.STATUS] = layout.STARTING
+    state.pod_ints[pod, layout.BUSY] = 0
+    state.pod_ints[pod, layout.UNCOUNTED] = 0
+    state.pod_ints[pod, layout.REFUSALS] = 0
+    state.pod_ints[pod, layout.TIMED_CALLS] = 0
+    state.pod_ints[pod, layout.WAS_QUICK] = 0
+    state.pod_ints[pod, layout.BUSY_SCRAPED] = UNKNOWN
+    state.pod_ints[pod, layout.BUSY_BEFORE] = UNKNOWN
+    state.pods[pod, layout.READY_AT] = now + state.start_up[state.ints[layout.STARTS] % len(state.start_up)]
+    state.ints[layout.STARTS] += 1
+    state.pods[pod, layout.NEXT] = state.pods[pod, layout.READY_AT]
+    state.pods[pod, layout.MEM], state.pods[pod, layout.CPU] = state.constants[layout.MEM_BASE], 0.0
+    clear_cache(state, pod)
+    state.pods[pod, layout.SPEED] = 1.0
+    reset_breaker(state, pod)
+    state.ints[layout.VERSION] += 1
 
 
 @compiled
-def create_pod(s: State, t: float) -> int:
+def create_pod(state: State, now: float) -> int:
     """Create a pod that is not ready yet. Return its index, or -1 if the arrays are full."""
-    p = 0
-    while p < c.MAX_PODS and s.pod_ints[p, c.STATUS] != c.ABSENT:
-        p += 1
-    if p == c.MAX_PODS:
+    pod = 0
+    while pod < layout.MAX_PODS and state.pod_ints[pod, layout.STATUS] != layout.ABSENT:
+        pod += 1
+    if pod == layout.MAX_PODS:
         return -1
-    for n in range(c.POD_INTS):
-        s.pod_ints[p, n] = 0
-    s.pods[p, c.CREATED] = t
-    s.pods[p, c.DEADLINE] = np.inf
-    s.pod_ints[p, c.ORDINAL] = s.ints[c.CREATED_PODS]
-    s.ints[c.CREATED_PODS] += 1
-    s.pod_ints[p, c.POD_IMAGE] = s.ints[c.IMAGE]
-    s.pods[p, c.POOL], s.pods[p, c.RESOURCE_SHARE] = s.constants[c.POOL_SIZE], s.constants[c.CONTENTION]
-    s.pods[p, c.PACE] = s.constants[c.SLOW_POD_PACE] if pod_draw(s, p, 0) < s.constants[c.SLOW_POD_SHARE] else 1.0
-    for n in range(c.POD_COUNTERS):
-        s.counters[p, n] = 0.0
-    _begin(s, p, t)
-    s.live[s.ints[c.LIVE]] = p
-    s.ints[c.LIVE] += 1
-    return p
+    for column in range(layout.POD_INTS):
+        state.pod_ints[pod, column] = 0
+    state.pods[pod, layout.CREATED] = now
+    state.pods[pod, layout.DEADLINE] = np.inf
+    state.pod_ints[pod, layout.ORDINAL] = state.ints[layout.CREATED_PODS]
+    state.ints[layout.CREATED_PODS] += 1
+    state.pod_ints[pod, layout.POD_IMAGE] = state.ints[layout.IMAGE]
+    state.pods[pod, layout.POOL], state.pods[pod, layout.RESOURCE_SHARE] = (
+        state.constants[layout.POOL_SIZE],
+        state.constants[layout.CONTENTION],
+    )
+    state.pods[pod, layout.PACE] = (
+        state.constants[layout.SLOW_POD_PACE]
+        if pod_draw(state, pod, 0) < state.constants[layout.SLOW_POD_SHARE]
+        else 1.0
+    )
+    for column in range(layout.POD_COUNTERS):
+        state.counters[pod, column] = 0.0
+    _begin(state, pod, now)
+    state.live[state.ints[layout.LIVE]] = pod
+    state.ints[layout.LIVE] += 1
+    return pod
 
 
 @compiled
-def become_ready(s: State, p: int, t: float) -> None:
+def become_ready(state: State, pod: int, now: float) -> None:
     """Mark the pod as ready."""
-    s.pod_ints[p, c.STATUS] = c.READY
-    s.pods[p, c.SEEN] = t
-    s.pods[p, c.READY_AT] = t
-    s.pods[p, c.CLOCK] = 0.0
-    is_cold = t > 0 and s.constants[c.COLD_SECONDS] > 0  # The initial pods are warm.
-    s.pods[p, c.WARMS_AT] = t + s.constants[c.COLD_SECONDS] if is_cold else np.inf
-    s.pods[p, c.PROBE_AT] = t + PROBE_SECONDS if s.constants[c.HAS_PROBE] > 0 else np.inf
-    reset_memory(s, p, t)
-    drop_connections(s, p)
-    s.ints[c.VERSION] += 1
-    plan(s, p)
+    state.pod_ints[pod, layout.STATUS] = layout.READY
+    state.pods[pod, layout.SEEN] = now
+    state.pods[pod, layout.READY_AT] = now
+    state.pods[pod, layout.CLOCK] = 0.0
+    is_cold = now > 0 and state.constants[layout.COLD_SECONDS] > 0  # The initial pods are warm.
+    state.pods[pod, layout.WARMS_AT] = now + state.constants[layout.COLD_SECONDS] if is_cold else np.inf
+    state.pods[pod, layout.PROBE_AT] = now + PROBE_SECONDS if state.constants[layout.HAS_PROBE] > 0 else np.inf
+    reset_memory(state, pod, now)
+    drop_connections(state, pod)
+    state.ints[layout.VERSION] += 1
+    plan(state, pod)
 
 
 @compiled
-def oom_kill(s: State, p: int, t: float) -> None:
+def oom_kill(state: State, pod: int, now: float) -> None:
     """OOM-kill the container. It restarts, unless the pod was already terminating."""
-    s.ints[c.OOM_KILLS] += 1
-    lose_runs(s, p, t)
-    if s.pod_ints[p, c.STATUS] == c.DRAINING:
-        remove_pod(s, p, t)
+    state.ints[layout.OOM_KILLS] += 1
+    lose_runs(state, pod, now)
+    if state.pod_ints[pod, layout.STATUS] == layout.DRAINING:
+        remove_pod(state, pod, now)
         return
-    s.pod_ints[p, c.RESTARTS] += 1
-    s.pods[p, c.KILLED_AT] = t
-    for n in range(c.POD_COUNTERS):
-        s.counters[p, n] = 0.0
-        s.exported[p, n] = 0.0
-    _begin(s, p, t)
+    state.pod_ints[pod, layout.RESTARTS] += 1
+    state.pods[pod, layout.KILLED_AT] = now
+    for column in range(layout.POD_COUNTERS):
+        state.counters[pod, column] = 0.0
+        state.exported[pod, column] = 0.0
+    _begin(state, pod, now)

@@ -272,14 +272,14 @@ class ServiceModel:
         """Map uniform draws to the peak memory of runs, in whole megabytes."""
         if self.typical_max_mb == self.heavy_max_mb == self.run_mb:
             return np.full(len(uniform), float(self.run_mb))
-        z = _normal(uniform)
+        deviations = _normal(uniform)
         sigma = log(self.peak_p90_mb / self.peak_median_mb) / Z90
-        logs = log(self.peak_median_mb) + sigma * z
+        logs = log(self.peak_median_mb) + sigma * deviations
         most = self.typical_max_mb
         if distribution is MemoryDistribution.HEAVY:
             points = (Z90, Z99, self.heavy_max_quantile_z)
             values = np.log([self.peak_p90_mb, self.heavy_p99_mb, self.heavy_max_mb])
-            logs = np.where(z > Z90, np.interp(z, points, values), logs)
+            logs = np.where(deviations > Z90, np.interp(deviations, points, values), logs)
             most = self.heavy_max_mb
         return np.round(np.clip(np.exp(logs), self.run_mb, most))
 

@@ -6,7 +6,7 @@ from math import exp
 
 import numpy as np
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.compiled import compiled, inlined
 from agentscaler_cli.simulate.engine.draws import next_draw
 from agentscaler_cli.simulate.engine.state import State
@@ -21,72 +21,82 @@ QUEUE_SECONDS, QUEUE_GROWTH = 30.0, 10.0
 
 
 @inlined
-def _recent_starts(s: State, t: float) -> float:
-    return float(s.world[c.RECENT_STARTS] * exp((s.world[c.STARTED_AT] - t) / QUEUE_SECONDS))
+def _recent_starts(state: State, now: float) -> float:
+    return float(state.world[layout.RECENT_STARTS] * exp((state.world[layout.STARTED_AT] - now) / QUEUE_SECONDS))
 
 
 @inlined
-def note_start(s: State, t: float) -> None:
+def note_start(state: State, now: float) -> None:
     """Record that a run has left the queue, or did not have to wait."""
-    s.world[c.RECENT_STARTS] = _recent_starts(s, t) + 1.0
-    s.world[c.STARTED_AT] = t
+    state.world[layout.RECENT_STARTS] = _recent_starts(state, now) + 1.0
+    state.world[layout.STARTED_AT] = now
 
 
 @inlined
-def queue_room(s: State, pods: int, t: float) -> float:
+def queue_room(state: State, pods: int, now: float) -> float:
     """Return how many runs each of the ready pods can queue."""
-    size = s.constants[c.QUEUE_SIZE]
-    return float(min(max(_recent_starts(s, t) / max(pods, 1), size), QUEUE_GROWTH * size))
+    size = state.constants[layout.QUEUE_SIZE]
+    return float(min(max(_recent_starts(state, now) / max(pods, 1), size), QUEUE_GROWTH * size))
 
 
 @inlined
-def pool_size(s: State, p: int, t: float) -> float:
-    """Return how many runs can make progress in the pod at `t`."""
-    return float(s.pods[p, c.POOL]) if s.constants[c.POOL_FROM] <= t < s.constants[c.POOL_UNTIL] else np.inf
+def pool_size(state: State, pod: int, now: float) -> float:
+    """Return how many runs can make progress in the pod at `now`."""
+    return (
+        float(state.pods[pod, layout.POOL])
+        if state.constants[layout.POOL_FROM] <= now < state.constants[layout.POOL_UNTIL]
+        else np.inf
+    )
 
 
 @inlined
-def contend(s: State, p: int) -> float:
+def contend(state: State, pod: int) -> float:
     """Update the utilization of the resource that the pod's runs share, and return the speed that it leaves them.
 
     This is the finite-source queue with one server. Erlang's loss formula gives the probability that it is idle.
     """
-    share, runs = s.pods[p, c.RESOURCE_SHARE], s.pod_ints[p, c.ACTIVE]
+    share, runs = state.pods[pod, layout.RESOURCE_SHARE], state.pod_ints[pod, layout.ACTIVE]
     if share == 0.0 or runs == 0:
-        s.pods[p, c.RESOURCE_BUSY] = 0.0
+        state.pods[pod, layout.RESOURCE_BUSY] = 0.0
         return 1.0
     away, idle = (1.0 - share) / share, 1.0
-    for n in range(1, runs + 1):
-        idle = away * idle / (n + away * idle)
-    s.pods[p, c.RESOURCE_BUSY] = 1.0 - idle
+    for count in range(1, runs + 1):
+        idle = away * idle / (count + away * idle)
+    state.pods[pod, layout.RESOURCE_BUSY] = 1.0 - idle
     return float((1.0 - idle) / (share * runs))
 
 
 @compiled
-def answer_probes(s: State, p: int, t: float) -> None:
-    """Count the readiness probes that were due up to `t`. Call this before the pod's runs change."""
-    while s.pods[p, c.PROBE_AT] <= t:
-        full = s.pod_ints[p, c.ACTIVE] >= pool_size(s, p, s.pods[p, c.PROBE_AT])
-        blocked = next_draw(s) < s.pods[p, c.RESOURCE_BUSY] * s.constants[c.RESOURCE_DELAYS_PROBES]
-        s.counters[p, c.PROBES] += 1
-        if blocked or (full and s.constants[c.PROBES_USE_POOL] > 0):
-            s.counters[p, c.SLOW_PROBES] += 1
-        s.pods[p, c.PROBE_AT] += PROBE_SECONDS
+def answer_probes(state: State, pod: int, now: float) -> None:
+    """Count the readiness probes that were due up to `now`. Call this before the pod's runs change."""
+    while state.pods[pod, layout.PROBE_AT] <= now:
+        full = state.pod_ints[pod, layout.ACTIVE] >= pool_size(state, pod, state.pods[pod, layout.PROBE_AT])
+        blocked = (
+            next_draw(state) < state.pods[pod, layout.RESOURCE_BUSY] * state.constants[layout.RESOURCE_DELAYS_PROBES]
+        )
+        state.counters[pod, layout.PROBES] += 1
+        if blocked or (full and state.constants[layout.PROBES_USE_POOL] > 0):
+            state.counters[pod, layout.SLOW_PROBES] += 1
+        state.pods[pod, layout.PROBE_AT] += PROBE_SECONDS
 
 
 @inlined
-def note_refusal(s: State, p: int, t: float) -> None:
+def note_refusal(state: State, pod: int, now: float) -> None:
     """Record that a full pool refused a run. Refusals count as one until a run of the pool ends."""
-    if t - s.pods[p, c.REFUSED_AT] > REFUSAL_MEMORY_SECONDS:
-        s.pod_ints[p, c.REFUSALS] = 0
-    if s.pod_ints[p, c.REFUSALS] == 0 or s.pod_ints[p, c.ENDED_SINCE_REFUSAL] > 0:
-        s.pod_ints[p, c.REFUSALS] += 1
-    s.pod_ints[p, c.ENDED_SINCE_REFUSAL] = 0
-    s.pods[p, c.REFUSED_AT] = t
+    if now - state.pods[pod, layout.REFUSED_AT] > REFUSAL_MEMORY_SECONDS:
+        state.pod_ints[pod, layout.REFUSALS] = 0
+    if state.pod_ints[pod, layout.REFUSALS] == 0 or state.pod_ints[pod, layout.ENDED_SINCE_REFUSAL] > 0:
+        state.pod_ints[pod, layout.REFUSALS] += 1
+    state.pod_ints[pod, layout.ENDED_SINCE_REFUSAL] = 0
+    state.pods[pod, layout.REFUSED_AT] = now
 
 
 @inlined
-def accepted_concurrency(s: State, p: int, t: float) -> float:
+def accepted_concurrency(state: State, pod: int, now: float) -> float:
     """Return the concurrency above which the gate has seen its agent refuse runs, or infinity."""
-    recent = t - s.pods[p, c.REFUSED_AT] <= REFUSAL_MEMORY_SECONDS
-    return float(s.pods[p, c.POOL]) if recent and s.pod_ints[p, c.REFUSALS] >= CONVINCING_REFUSALS else np.inf
+    recent = now - state.pods[pod, layout.REFUSED_AT] <= REFUSAL_MEMORY_SECONDS
+    return (
+        float(state.pods[pod, layout.POOL])
+        if recent and state.pod_ints[pod, layout.REFUSALS] >= CONVINCING_REFUSALS
+        else np.inf
+    )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import numpy as np
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import admits
 from agentscaler_cli.simulate.engine.caches import holds
 from agentscaler_cli.simulate.engine.compiled import compiled, inlined
@@ -17,132 +17,142 @@ NO_POD, REJECT = -1, -2
 
 
 @inlined
-def _least_loaded(s: State, t: float, queued: bool) -> int:
+def _least_loaded(state: State, now: float, queued: bool) -> int:
     """Return the least loaded pod that can start a run now. With `queued`, a pod without a free worker qualifies."""
     best, lowest, ready, admitting = NO_POD, np.inf, False, False
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        if s.pod_ints[p, c.STATUS] != c.READY:
+    for position in range(state.ints[layout.LIVE]):
+        pod = state.live[position]
+        if state.pod_ints[pod, layout.STATUS] != layout.READY:
             continue
         ready = True
-        if not admits(s, p, t):
+        if not admits(state, pod, now):
             continue
         admitting = True
-        load = runs_in(s, p) + (s.queue_length[p] if queued else 0)
-        if load < lowest and (queued or load < s.ints[c.WORKERS]):
-            best, lowest = p, load
+        load = runs_in(state, pod) + (state.queue_length[pod] if queued else 0)
+        if load < lowest and (queued or load < state.ints[layout.WORKERS]):
+            best, lowest = pod, load
     return REJECT if best == NO_POD and ready and not admitting else best
 
 
 @inlined
-def ready_pods(s: State) -> int:
+def ready_pods(state: State) -> int:
     """Count the pods that receive runs."""
     ready = 0
-    for j in range(s.ints[c.LIVE]):
-        ready += s.pod_ints[s.live[j], c.STATUS] == c.READY
+    for position in range(state.ints[layout.LIVE]):
+        ready += state.pod_ints[state.live[position], layout.STATUS] == layout.READY
     return ready
 
 
 @inlined
-def _random_ready(s: State, uniform: float) -> int:
+def _random_ready(state: State, uniform: float) -> int:
     """Return the ready pod that a uniform draw selects."""
-    skip = int(uniform * ready_pods(s))
-    for j in range(s.ints[c.LIVE]):
-        if s.pod_ints[s.live[j], c.STATUS] == c.READY:
+    skip = int(uniform * ready_pods(state))
+    for position in range(state.ints[layout.LIVE]):
+        if state.pod_ints[state.live[position], layout.STATUS] == layout.READY:
             if skip == 0:
-                return int(s.live[j])
+                return int(state.live[position])
             skip -= 1
     return NO_POD
 
 
 @inlined
-def _scout(s: State, t: float) -> int:
+def _scout(state: State, now: float) -> int:
     """Return the ready pod that tries a higher concurrency. It is drawn again in each horizon."""
-    turn, scout, highest = 1 + int(t / s.world[c.HORIZON]), NO_POD, -1.0
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        if s.pod_ints[p, c.STATUS] == c.READY and pod_draw(s, p, turn) > highest:
-            scout, highest = p, pod_draw(s, p, turn)
+    turn, scout, highest = 1 + int(now / state.world[layout.HORIZON]), NO_POD, -1.0
+    for position in range(state.ints[layout.LIVE]):
+        pod = state.live[position]
+        if state.pod_ints[pod, layout.STATUS] == layout.READY and pod_draw(state, pod, turn) > highest:
+            scout, highest = pod, pod_draw(state, pod, turn)
     return scout
 
 
 @compiled
-def _among_peers(s: State, least: int, r: int, t: float) -> int:
-    """Return the pod that starts request `r`: the scout, the random pod that receives it, or the least loaded one."""
-    p = _random_ready(s, request_draw(s, r))
-    runs, preferred = runs_in(s, p), s.ints[c.PREFERRED_RUNS]
-    full = runs >= s.ints[c.WORKERS] or not admits(s, p, t)
-    chosen = least if full or runs_in(s, least) < preferred <= runs else p
-    if s.ints[c.TRIAL_RUNS] > 0 and t == s.arrival[r]:
-        scout = _scout(s, t)
-        if runs_in(s, scout) < min(s.ints[c.TRIAL_RUNS], s.ints[c.WORKERS]) and admits(s, scout, t):
+def _among_peers(state: State, least: int, request: int, now: float) -> int:
+    """Return the pod that starts the request: the scout, the random pod that receives it, or the least loaded one."""
+    pod = _random_ready(state, request_draw(state, request))
+    runs, preferred = runs_in(state, pod), state.ints[layout.PREFERRED_RUNS]
+    full = runs >= state.ints[layout.WORKERS] or not admits(state, pod, now)
+    chosen = least if full or runs_in(state, least) < preferred <= runs else pod
+    if state.ints[layout.TRIAL_RUNS] > 0 and now == state.arrival[request]:
+        scout = _scout(state, now)
+        if runs_in(state, scout) < min(state.ints[layout.TRIAL_RUNS], state.ints[layout.WORKERS]) and admits(
+            state, scout, now
+        ):
             chosen = scout
-    if chosen != p:
-        s.counters[chosen, c.SHARED_RUNS] += 1
+    if chosen != pod:
+        state.counters[chosen, layout.SHARED_RUNS] += 1
     return chosen
 
 
 @inlined
-def _connection(s: State, r: int) -> int:
-    """Return the keep-alive connection that carries request `r`."""
-    return int(request_draw(s, r) * len(s.connections))
+def _connection(state: State, request: int) -> int:
+    """Return the keep-alive connection that carries the request."""
+    return int(request_draw(state, request) * len(state.connections))
 
 
 @compiled
-def _connected_pod(s: State, r: int) -> int:
+def _connected_pod(state: State, request: int) -> int:
     """Return the pod at the other end of the request's connection, reconnecting if that pod is no longer ready."""
-    connection = _connection(s, r)
-    p = s.connections[connection]
-    if p == NO_POD or s.pod_ints[p, c.STATUS] != c.READY:
-        s.connections[connection] = _random_ready(s, next_draw(s))
-    return int(s.connections[connection])
+    connection = _connection(state, request)
+    pod = state.connections[connection]
+    if pod == NO_POD or state.pod_ints[pod, layout.STATUS] != layout.READY:
+        state.connections[connection] = _random_ready(state, next_draw(state))
+    return int(state.connections[connection])
 
 
 @inlined
-def close_if_queued(s: State, p: int, r: int) -> None:
-    """Answer request `r` with `Connection: close` if the gate of pod `p` has a queue and is configured to do so."""
-    if s.constants[c.CLOSE_WHEN_QUEUED] > 0 and s.queue_length[p] > 0 and s.connections[_connection(s, r)] == p:
-        s.connections[_connection(s, r)] = NO_POD
+def close_if_queued(state: State, pod: int, request: int) -> None:
+    """Answer the request with `Connection: close` if the gate of the pod has a queue and is configured to do so."""
+    if (
+        state.constants[layout.CLOSE_WHEN_QUEUED] > 0
+        and state.queue_length[pod] > 0
+        and state.connections[_connection(state, request)] == pod
+    ):
+        state.connections[_connection(state, request)] = NO_POD
 
 
 @compiled
-def drop_connections(s: State, p: int) -> None:
-    """Drop the connections to an earlier container that had the index `p`."""
-    for connection in range(len(s.connections)):
-        if s.connections[connection] == p:
-            s.connections[connection] = NO_POD
+def drop_connections(state: State, pod: int) -> None:
+    """Drop the connections to an earlier container that had the index of this pod."""
+    for connection in range(len(state.connections)):
+        if state.connections[connection] == pod:
+            state.connections[connection] = NO_POD
 
 
 @compiled
-def _session_pod(s: State, default: int, r: int, t: float) -> int:
+def _session_pod(state: State, default: int, request: int, now: float) -> int:
     """Return the pod that caches the request's session if it has a free worker, and `default` otherwise."""
-    for j in range(s.ints[c.LIVE]):
-        p = s.live[j]
-        free = s.pod_ints[p, c.STATUS] == c.READY and runs_in(s, p) < s.ints[c.WORKERS]
-        if free and holds(s, p, r) and admits(s, p, t):
-            return int(p)
+    for position in range(state.ints[layout.LIVE]):
+        pod = state.live[position]
+        free = state.pod_ints[pod, layout.STATUS] == layout.READY and runs_in(state, pod) < state.ints[layout.WORKERS]
+        if free and holds(state, pod, request) and admits(state, pod, now):
+            return int(pod)
     return default
 
 
 @inlined
-def receiving_pod(s: State, r: int, t: float) -> int:
-    """Return the pod whose gate receives request `r` from the load balancer, `NO_POD` or `REJECT`."""
-    if s.constants[c.ROUTING] == c.ROUTE_LEAST_LOADED:
-        return _least_loaded(s, t, True)
-    return _connected_pod(s, r) if s.constants[c.ROUTING] == c.ROUTE_PINNED else _random_ready(s, request_draw(s, r))
+def receiving_pod(state: State, request: int, now: float) -> int:
+    """Return the pod whose gate receives the request from the load balancer, `NO_POD` or `REJECT`."""
+    if state.constants[layout.ROUTING] == layout.ROUTE_LEAST_LOADED:
+        return _least_loaded(state, now, True)
+    return (
+        _connected_pod(state, request)
+        if state.constants[layout.ROUTING] == layout.ROUTE_PINNED
+        else _random_ready(state, request_draw(state, request))
+    )
 
 
 @inlined
-def route(s: State, r: int, t: float) -> int:
-    """Return the pod for request `r`, `NO_POD` or `REJECT`."""
-    routing = s.constants[c.ROUTING]
-    if routing <= c.ROUTE_LEAST_LOADED:
-        p = _least_loaded(s, t, routing == c.ROUTE_LEAST_LOADED)
-        if p >= 0 and s.constants[c.PEERS] > 0:
-            p = _among_peers(s, p, r, t)
+def route(state: State, request: int, now: float) -> int:
+    """Return the pod for the request, `NO_POD` or `REJECT`."""
+    routing = state.constants[layout.ROUTING]
+    if routing <= layout.ROUTE_LEAST_LOADED:
+        pod = _least_loaded(state, now, routing == layout.ROUTE_LEAST_LOADED)
+        if pod >= 0 and state.constants[layout.PEERS] > 0:
+            pod = _among_peers(state, pod, request, now)
     else:
-        p = receiving_pod(s, r, t)
+        pod = receiving_pod(state, request, now)
         # A Service does not know about circuit breakers, so it does not try another pod.
-        if p != NO_POD and not admits(s, p, t):
-            p = REJECT
-    return _session_pod(s, p, r, t) if p >= 0 and s.constants[c.STICKY] > 0 else p
+        if pod != NO_POD and not admits(state, pod, now):
+            pod = REJECT
+    return _session_pod(state, pod, request, now) if pod >= 0 and state.constants[layout.STICKY] > 0 else pod

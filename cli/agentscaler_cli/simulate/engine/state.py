@@ -388,7 +388,7 @@ def empty(
         call_sums: the sums of a `CallSequence`.
         connections: number of keep-alive connections.
     """
-    n, pods = len(requests["arrival"]), MAX_PODS
+    request_count, pods = len(requests["arrival"]), MAX_PODS
     rows = int(600 / constants[SCRAPE_EVERY]) + 16
     cached = int(requests["items"].max()) + 2 if constants[ITEM_MB] > 0 and len(requests["items"]) else 1
     lists = (min(MAX_PODS, max(1, CACHE_PLACES // cached)), cached)
@@ -399,11 +399,11 @@ def empty(
     world[REQUEST_TOKENS], world[MODEL_TOKENS] = constants[CALLS_PER_MINUTE], constants[TOKENS_PER_MINUTE]
     return State(
         **requests,
-        fate=np.zeros(n, np.int8),
-        wait=np.full(n, np.nan, np.float32),
-        latency=np.full(n, np.nan, np.float32),
-        behind=np.full(n, -1, np.int32),
-        met=np.zeros(n, np.int16),
+        fate=np.zeros(request_count, np.int8),
+        wait=np.full(request_count, np.nan, np.float32),
+        latency=np.full(request_count, np.nan, np.float32),
+        behind=np.full(request_count, -1, np.int32),
+        met=np.zeros(request_count, np.int16),
         outage_begin=outages[0],
         outage_end=outages[1],
         outage_share=outages[2],

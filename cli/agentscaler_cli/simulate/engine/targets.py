@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from heapq import heapify, heapreplace
 from math import inf
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.state import Floats, State
 
 SCRAPE_TIMEOUT_SECONDS = 10.0
@@ -30,48 +30,50 @@ class PodSample:
     """How long a run that arrives now would wait for a thread. Infinite from `SCRAPE_TIMEOUT_SECONDS` on."""
 
 
-def sample_pods(s: State) -> list[PodSample]:
+def sample_pods(state: State) -> list[PodSample]:
     """Return all pods, oldest first. The kernel must have scraped them at this time."""
-    hides_wait = s.constants[c.HIDES_WAIT] > 0
+    hides_wait = state.constants[layout.HIDES_WAIT] > 0
     samples = []
-    for p in s.live[: s.ints[c.LIVE]].tolist():
-        ints = s.pod_ints[p].tolist()
-        is_listening = ints[c.STATUS] != c.STARTING
-        is_full = hides_wait and ints[c.ACTIVE] >= s.pods[p, c.POOL]
+    for pod in state.live[: state.ints[layout.LIVE]].tolist():
+        ints = state.pod_ints[pod].tolist()
+        is_listening = ints[layout.STATUS] != layout.STARTING
+        is_full = hides_wait and ints[layout.ACTIVE] >= state.pods[pod, layout.POOL]
         samples.append(
             PodSample(
-                ordinal=ints[c.ORDINAL],
+                ordinal=ints[layout.ORDINAL],
                 is_listening=is_listening,
-                is_terminating=ints[c.STATUS] == c.DRAINING,
-                restarts=ints[c.RESTARTS],
-                in_flight=ints[c.BUSY_SCRAPED] if is_listening else 0,
-                counters=s.counters[p].copy(),
-                thread_wait_seconds=_thread_wait(s, p) if is_full else 0.0,
+                is_terminating=ints[layout.STATUS] == layout.DRAINING,
+                restarts=ints[layout.RESTARTS],
+                in_flight=ints[layout.BUSY_SCRAPED] if is_listening else 0,
+                counters=state.counters[pod].copy(),
+                thread_wait_seconds=_thread_wait(state, pod) if is_full else 0.0,
             )
         )
     return samples
 
 
-def _thread_wait(s: State, p: int) -> float:
+def _thread_wait(state: State, pod: int) -> float:
     """Pass the threads of a full pod to its waiting runs in turn, and return when one is left over."""
-    runs = s.pod_ints[p, c.BUSY]
-    slots = s.slot_ints[p, :runs]
-    speed = float(s.pods[p, c.SPEED])
-    is_waiting = slots[:, c.OUTCOME] == c.NOT_SENT
-    has_thread = ~is_waiting & (slots[:, c.POOLED] == 1)
-    free_after: list[float] = ((s.slot_times[p, :runs, c.END][has_thread] - s.pods[p, c.CLOCK]) / speed).tolist()
+    runs = state.pod_ints[pod, layout.BUSY]
+    slots = state.slot_ints[pod, :runs]
+    speed = float(state.pods[pod, layout.SPEED])
+    is_waiting = slots[:, layout.OUTCOME] == layout.NOT_SENT
+    has_thread = ~is_waiting & (slots[:, layout.POOLED] == 1)
+    free_after: list[float] = (
+        (state.slot_times[pod, :runs, layout.END][has_thread] - state.pods[pod, layout.CLOCK]) / speed
+    ).tolist()
     heapify(free_after)
-    patience = min(s.constants[c.TIMEOUT], s.constants[c.POOL_TIMEOUT])
-    for r in sorted(slots[is_waiting, c.REQUEST].tolist()):
+    patience = min(state.constants[layout.TIMEOUT], state.constants[layout.POOL_TIMEOUT])
+    for request in sorted(slots[is_waiting, layout.REQUEST].tolist()):
         if free_after[0] >= SCRAPE_TIMEOUT_SECONDS:
             break
-        if s.world[c.NOW] + free_after[0] < s.arrival[r] + patience:
-            heapreplace(free_after, free_after[0] + _held_seconds(s, r) / speed)
+        if state.world[layout.NOW] + free_after[0] < state.arrival[request] + patience:
+            heapreplace(free_after, free_after[0] + _held_seconds(state, request) / speed)
     return free_after[0] if free_after[0] < SCRAPE_TIMEOUT_SECONDS else inf
 
 
-def _held_seconds(s: State, r: int) -> float:
-    """Return how long request `r` will hold its thread, if the provider stays as it was at its arrival."""
-    if not s.doomed[r]:
-        return float(s.service[r])
-    return float(s.constants[c.ERROR_AFTER if s.kind_draw[r] < 0.5 else c.HANG_AFTER])
+def _held_seconds(state: State, request: int) -> float:
+    """Return how long the request will hold its thread, if the provider stays as it was at its arrival."""
+    if not state.doomed[request]:
+        return float(state.service[request])
+    return float(state.constants[layout.ERROR_AFTER if state.kind_draw[request] < 0.5 else layout.HANG_AFTER])

@@ -86,7 +86,7 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         seed: determines all draws, together with the trace's name. Each quantity has its own random stream.
         calls: durations to sample if the trace has neither durations nor tokens; None: log-normal durations.
     """
-    model, n = variant.model, len(trace)
+    model, count = variant.model, len(trace)
 
     def stream(number: int) -> np.random.Generator:
         return np.random.default_rng([seed, crc32(trace.name.encode()), number])
@@ -96,21 +96,21 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
     if (slow := variant.slowdown) is not None:
         slowed = (slow.begin_seconds <= arrival) & (arrival < slow.end_seconds)
         service = np.where(slowed, slow.factor * service, service)
-    fail = stream(4).random(n)
+    fail = stream(4).random(count)
     outages = _failures(variant, trace.duration_seconds, stream(6))
-    tokens = np.zeros(n)
+    tokens = np.zeros(count)
     if trace.input_tokens is not None and trace.output_tokens is not None:
         tokens = trace.input_tokens + trace.output_tokens
-    peak = model.peaks(stream(2).random(n), variant.memory)
+    peak = model.peaks(stream(2).random(count), variant.memory)
     requests = {
         "arrival": arrival,
         "service": service,
         "reply": _first_reply(trace, service),
         "peak": peak if variant.growth is None else peak * variant.growth.at(arrival),
-        "peak_start": (1.0 - model.peak_share) * stream(3).random(n),
-        "cores": model.cores(stream(5).random(n)),
+        "peak_start": (1.0 - model.peak_share) * stream(3).random(count),
+        "cores": model.cores(stream(5).random(count)),
         "fail_draw": fail,
-        "kind_draw": stream(7).random(n),
+        "kind_draw": stream(7).random(count),
         "tokens": np.ascontiguousarray(tokens, dtype=np.float64),
         **_looked_up(trace),
         "doomed": ((fail < outages.share_at(arrival)) | (1.0 - fail < model.quota_share)).astype(np.uint8),
@@ -137,43 +137,45 @@ def measured_calls(folder: Path) -> Floats | None:
 
 
 def _service(trace: Trace, model: ServiceModel, rng: np.random.Generator, calls: Floats | None) -> Floats:
-    n = len(trace)
+    count = len(trace)
     if trace.service_seconds is not None:
         return np.maximum(np.ascontiguousarray(trace.service_seconds, dtype=np.float64), 0.05)
     if trace.input_tokens is not None and trace.output_tokens is not None:
-        cached = np.zeros(n) if trace.cached_tokens is None else trace.cached_tokens
+        cached = np.zeros(count) if trace.cached_tokens is None else trace.cached_tokens
         mean = model.call_seconds(trace.input_tokens - cached, cached, trace.output_tokens)
-        held: Floats = mean * np.exp(model.call_sigma * rng.standard_normal(n) - model.call_sigma**2 / 2)
+        held: Floats = mean * np.exp(model.call_sigma * rng.standard_normal(count) - model.call_sigma**2 / 2)
         return held
     if calls is not None:
-        drawn: Floats = np.maximum(rng.choice(calls, n), 0.05)
+        drawn: Floats = np.maximum(rng.choice(calls, count), 0.05)
         return drawn
-    z = _normal(rng.random(n))
+    deviations = _normal(rng.random(count))
     points = np.log([POOL_MEDIAN_SECONDS, POOL_P95_SECONDS, POOL_P99_SECONDS])
-    tail = np.interp(z, [0.0, Z95, 2.3263], points)
-    return np.exp(np.where(z < 0, points[0] + z * (points[1] - points[0]) / Z95, tail))
+    tail = np.interp(deviations, [0.0, Z95, 2.3263], points)
+    return np.exp(np.where(deviations < 0, points[0] + deviations * (points[1] - points[0]) / Z95, tail))
 
 
 def _looked_up(trace: Trace) -> dict[str, Any]:
     """Return the cache keys of each request: the blocks of its prompt, or its session."""
-    n = len(trace)
-    given = np.zeros(n) if trace.input_tokens is None else np.ascontiguousarray(trace.input_tokens, dtype=np.float64)
+    count = len(trace)
+    given = (
+        np.zeros(count) if trace.input_tokens is None else np.ascontiguousarray(trace.input_tokens, dtype=np.float64)
+    )
     if trace.blocks is not None:
-        items = [trace.blocks.of(i) for i in range(n)]
+        items = [trace.blocks.of(request) for request in range(count)]
         offsets = np.concatenate([[0], np.cumsum([len(each) for each in items])])
         return {
             "input_tokens": given,
-            "base_cached": np.zeros(n),
+            "base_cached": np.zeros(count),
             "item_offsets": offsets.astype(np.int64),
             "items": np.concatenate(items).astype(np.int64),
-            "item_tokens": np.full(n, BLOCK_TOKENS),
+            "item_tokens": np.full(count, BLOCK_TOKENS),
         }
-    cached = np.zeros(n) if trace.cached_tokens is None else np.asarray(trace.cached_tokens, dtype=np.float64)
+    cached = np.zeros(count) if trace.cached_tokens is None else np.asarray(trace.cached_tokens, dtype=np.float64)
     session = np.empty(0, np.int64) if trace.session is None else np.asarray(trace.session, dtype=np.int64)
     return {
         "input_tokens": given,
         "base_cached": cached,
-        "item_offsets": np.arange(n + 1, dtype=np.int64) if len(session) else np.zeros(n + 1, np.int64),
+        "item_offsets": np.arange(count + 1, dtype=np.int64) if len(session) else np.zeros(count + 1, np.int64),
         "items": session,
         "item_tokens": cached,
     }

@@ -11,7 +11,7 @@ import numpy as np
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, MAX_SPEED, QUICK_SPEED
 from agentscaler.core.model.open_calls import WARM_UP_SECONDS
 from agentscaler.core.model.settings import Breaker
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.execution import kernel
 from agentscaler_cli.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM
 from agentscaler_cli.simulate.engine.model import MEGABYTE, Refusal, Resource, Routing, ServiceModel, Variant
@@ -23,7 +23,11 @@ SCALE_IN = {"idle": IDLE_FIRST, "newest": NEWEST_FIRST, "random": RANDOM}
 """Which pods are terminated first: by deletion cost, in Kubernetes' default order, or at random."""
 DECISION_SECONDS = 15.0
 """The phase of scrapes and decisions is drawn from this interval."""
-FULL_OUTCOMES = {None: c.NOT_SENT, Refusal.TOO_MANY_REQUESTS: c.ANSWERS_429, Refusal.UNAVAILABLE: c.ANSWERS_503}
+FULL_OUTCOMES = {
+    None: layout.NOT_SENT,
+    Refusal.TOO_MANY_REQUESTS: layout.ANSWERS_429,
+    Refusal.UNAVAILABLE: layout.ANSWERS_503,
+}
 
 
 class TooManyPodsError(ValueError):
@@ -77,29 +81,29 @@ class World:
         self.decision_phase = phase
         scrape_phase = phase % variant.scrape_seconds
         outages = workload.outages
-        self.state = c.empty(
+        self.state = layout.empty(
             workload.requests,
             _constants(variant),
             workload.start_up,
             (outages.begin, outages.end, outages.share),
-            draws=np.random.default_rng([workload.seed, crc32(workload.name.encode()), 10]).random((2, c.DRAWS)),
+            draws=np.random.default_rng([workload.seed, crc32(workload.name.encode()), 10]).random((2, layout.DRAWS)),
             call_sums=workload.call_sequence.sums,
             connections=variant.connections,
         )
-        self.state.constants[c.CALL_GRID] = workload.call_sequence.grid_seconds
+        self.state.constants[layout.CALL_GRID] = workload.call_sequence.grid_seconds
         self.warm_up_pod_seconds = 0.0
-        self._max_workers = c.MAX_WORKERS - variant.model.lane_places
+        self._max_workers = layout.MAX_WORKERS - variant.model.lane_places
         self._scale_in = SCALE_IN[scale_in]
         ints, world = self.state.ints, self.state.world
-        ints[c.WORKERS] = ints[c.NEW_WORKERS] = min(variant.model.workers, self._max_workers)
-        ints[c.PREFERRED_RUNS] = ints[c.NEW_PREFERRED_RUNS] = c.MAX_WORKERS
-        world[c.HORIZON] = world[c.NEW_HORIZON] = DEFAULT_HORIZON_SECONDS
+        ints[layout.WORKERS] = ints[layout.NEW_WORKERS] = min(variant.model.workers, self._max_workers)
+        ints[layout.PREFERRED_RUNS] = ints[layout.NEW_PREFERRED_RUNS] = layout.MAX_WORKERS
+        world[layout.HORIZON] = world[layout.NEW_HORIZON] = DEFAULT_HORIZON_SECONDS
         self.breaker = breaker
-        world[c.CACHE_LIMIT_MB] = world[c.NEW_CACHE_MB] = variant.cache_bytes / MEGABYTE
+        world[layout.CACHE_LIMIT_MB] = world[layout.NEW_CACHE_MB] = variant.cache_bytes / MEGABYTE
         if breaker is not None:
             self.state.breaker[:] = self.state.new_breaker[:] = _breaker(breaker)
         if live:
-            world[c.NEXT_SECOND] = 1.0
+            world[layout.NEXT_SECOND] = 1.0
         replicas = variant.first_replicas if replicas is None else replicas
         self.first_replicas = workload.first_replicas(variant.model) if replicas is None else replicas
         self._kernel.begin(self.state, self.first_replicas, scrape_phase)
@@ -108,14 +112,14 @@ class World:
     @property
     def now(self) -> float:
         """Virtual seconds."""
-        return float(self.state.world[c.NOW])
+        return float(self.state.world[layout.NOW])
 
     def advance(self, until: float) -> None:
         """Run the simulation up to the given time."""
         if self.variant.growth is not None:
-            self.state.constants[c.MEM_RUN] = self.variant.model.run_mb * self.variant.growth.at(self.now)
+            self.state.constants[layout.MEM_RUN] = self.variant.model.run_mb * self.variant.growth.at(self.now)
         if self.variant.calls is not None:
-            self.state.constants[c.CALL_FACTOR] = self.workload.call_sequence.factor(self.variant.calls, self.now)
+            self.state.constants[layout.CALL_FACTOR] = self.workload.call_sequence.factor(self.variant.calls, self.now)
         if self.now < self.variant.warm_up_seconds <= until:
             self._advance(float(self.variant.warm_up_seconds))
             self.warm_up_pod_seconds = self.billed_seconds()
@@ -123,18 +127,21 @@ class World:
 
     def _advance(self, until: float) -> None:
         """Run the kernel. Stop it at the start of a rollout, and in a rollout whenever a pod becomes ready."""
-        s, rollout = self.state, self.variant.rollout
-        if rollout is not None and rollout.at_seconds <= until and not s.ints[c.IMAGE]:
-            self._kernel.advance(s, float(rollout.at_seconds))
-            s.constants[c.POOL_SIZE], s.constants[c.CONTENTION] = rollout.pool_size or inf, rollout.resource_share
-            s.ints[c.IMAGE] += 1
-            s.ints[c.VERSION] += 1
-        while s.ints[c.IMAGE] and self._kernel.count_pods(s, True) and self.now < until:
-            self._kernel.resize(s, int(s.ints[c.WANTED]), self._scale_in)
-            live = s.live[: s.ints[c.LIVE]]
-            starting = live[s.pod_ints[live, c.STATUS] == c.STARTING]
-            self._kernel.advance(s, float(s.pods[starting, c.READY_AT].min(initial=until)))
-        self._kernel.advance(s, until)
+        state, rollout = self.state, self.variant.rollout
+        if rollout is not None and rollout.at_seconds <= until and not state.ints[layout.IMAGE]:
+            self._kernel.advance(state, float(rollout.at_seconds))
+            state.constants[layout.POOL_SIZE], state.constants[layout.CONTENTION] = (
+                rollout.pool_size or inf,
+                rollout.resource_share,
+            )
+            state.ints[layout.IMAGE] += 1
+            state.ints[layout.VERSION] += 1
+        while state.ints[layout.IMAGE] and self._kernel.count_pods(state, True) and self.now < until:
+            self._kernel.resize(state, int(state.ints[layout.WANTED]), self._scale_in)
+            live = state.live[: state.ints[layout.LIVE]]
+            starting = live[state.pod_ints[live, layout.STATUS] == layout.STARTING]
+            self._kernel.advance(state, float(state.pods[starting, layout.READY_AT].min(initial=until)))
+        self._kernel.advance(state, until)
 
     def view(self) -> View:
         """Return what a policy can see now. Each call updates and returns the same object."""
@@ -142,43 +149,46 @@ class World:
 
     def order(self, orders: Orders) -> None:
         """Change replicas at once, and the other settings after the delivery delay."""
-        s = self.state
-        if orders.replicas != s.ints[c.WANTED]:
-            self._kernel.resize(s, orders.replicas, self._scale_in)
-            if self._kernel.count_pods(s, False) + self._kernel.count_pods(s, True) < orders.replicas:
+        state = self.state
+        if orders.replicas != state.ints[layout.WANTED]:
+            self._kernel.resize(state, orders.replicas, self._scale_in)
+            if self._kernel.count_pods(state, False) + self._kernel.count_pods(state, True) < orders.replicas:
                 raise TooManyPodsError(
                     f"A policy requested {orders.replicas} replicas, but the simulator supports at most "
-                    f"{c.MAX_PODS} pods. Lower the load or the maximum replica count."
+                    f"{layout.MAX_PODS} pods. Lower the load or the maximum replica count."
                 )
         new = (
-            int(s.ints[c.NEW_WORKERS]) if orders.workers is None else orders.workers,
+            int(state.ints[layout.NEW_WORKERS]) if orders.workers is None else orders.workers,
             self.breaker if orders.breaker is None else orders.breaker,
-            float(s.world[c.NEW_CACHE_MB]) if orders.cache_bytes is None else orders.cache_bytes / MEGABYTE,
+            float(state.world[layout.NEW_CACHE_MB]) if orders.cache_bytes is None else orders.cache_bytes / MEGABYTE,
         )
-        if new != (int(s.ints[c.NEW_WORKERS]), self.breaker, float(s.world[c.NEW_CACHE_MB])):
-            s.ints[c.NEW_WORKERS] = min(new[0], self._max_workers)
-            s.world[c.NEW_CACHE_MB] = new[2]
+        if new != (int(state.ints[layout.NEW_WORKERS]), self.breaker, float(state.world[layout.NEW_CACHE_MB])):
+            state.ints[layout.NEW_WORKERS] = min(new[0], self._max_workers)
+            state.world[layout.NEW_CACHE_MB] = new[2]
             self.breaker = new[1]
             if self.breaker is not None:
-                s.new_breaker[:] = _breaker(self.breaker)
+                state.new_breaker[:] = _breaker(self.breaker)
             self._deliver()
-        horizon, preferred = orders.horizon_seconds or DEFAULT_HORIZON_SECONDS, orders.preferred_runs or c.MAX_WORKERS
-        if horizon != s.world[c.NEW_HORIZON] or preferred != s.ints[c.NEW_PREFERRED_RUNS]:
-            s.world[c.NEW_HORIZON], s.ints[c.NEW_PREFERRED_RUNS] = horizon, preferred
+        horizon, preferred = (
+            orders.horizon_seconds or DEFAULT_HORIZON_SECONDS,
+            orders.preferred_runs or layout.MAX_WORKERS,
+        )
+        if horizon != state.world[layout.NEW_HORIZON] or preferred != state.ints[layout.NEW_PREFERRED_RUNS]:
+            state.world[layout.NEW_HORIZON], state.ints[layout.NEW_PREFERRED_RUNS] = horizon, preferred
             self._deliver()
-        if self.variant.has_peers and (trial := orders.trial_runs or 0) != s.ints[c.NEW_TRIAL_RUNS]:
-            s.ints[c.NEW_TRIAL_RUNS] = trial
+        if self.variant.has_peers and (trial := orders.trial_runs or 0) != state.ints[layout.NEW_TRIAL_RUNS]:
+            state.ints[layout.NEW_TRIAL_RUNS] = trial
             self._deliver()
 
     def _deliver(self) -> None:
-        if not isfinite(self.state.world[c.SETTINGS_AT]):
-            self.state.world[c.SETTINGS_AT] = self.now + self.variant.model.delivery_seconds
+        if not isfinite(self.state.world[layout.SETTINGS_AT]):
+            self.state.world[layout.SETTINGS_AT] = self.now + self.variant.model.delivery_seconds
 
     def billed_seconds(self) -> float:
         """Return the pod-seconds so far, counting each pod from its creation to its removal."""
-        s = self.state
-        alive = s.live[: s.ints[c.LIVE]]
-        return float(s.world[c.BILLED] + (self.now - s.pods[alive, c.CREATED]).sum())
+        state = self.state
+        alive = state.live[: state.ints[layout.LIVE]]
+        return float(state.world[layout.BILLED] + (self.now - state.pods[alive, layout.CREATED]).sum())
 
 
 def _breaker(breaker: Breaker) -> Floats:
@@ -195,53 +205,62 @@ def _breaker(breaker: Breaker) -> Floats:
 
 
 def _constants(variant: Variant) -> Floats:
-    model, values = variant.model, np.zeros(c.CONSTANTS)
-    values[c.MEM_BASE], values[c.MEM_RUN] = model.base_mb, model.run_mb
-    values[c.MEM_LIMIT] = variant.memory_limit_bytes / MEGABYTE
-    values[c.CPU_LIMIT] = min(model.cpu_limit_cores, model.usable_cores)
-    values[c.LATE_AFTER], values[c.TIMEOUT] = model.late_after_seconds, model.timeout_seconds
-    values[c.GIVE_UP_AFTER] = model.queue_timeout_seconds
-    values[c.PEAK_SHARE] = model.peak_share
-    values[c.ITEM_MB] = variant.cache_item_mb if variant.cache_bytes else 0.0
-    values[c.SECONDS_PER_TOKEN] = (model.call_per_1000_new_tokens - model.call_per_1000_cached_tokens) / 1000
-    values[c.STICKY] = float(variant.sticky)
-    values[c.GRACE] = model.grace_seconds
-    values[c.SCRAPE_EVERY] = variant.scrape_seconds
-    values[c.DELIVERY] = model.delivery_seconds
-    values[c.ERROR_AFTER], values[c.HANG_AFTER] = model.error_after_seconds, model.hang_after_seconds
-    values[c.THROTTLED_AFTER] = model.throttled_after_seconds
-    values[c.ROUTING] = list(Routing).index(variant.routing)
-    values[c.CLOSE_WHEN_QUEUED] = float(variant.close_when_queued)
-    values[c.PEERS] = float(variant.has_peers)
-    values[c.POOL_SIZE], values[c.POOL_TIMEOUT] = model.pool_size or inf, model.pool_timeout_seconds
-    values[c.POOL_FROM], values[c.POOL_UNTIL] = model.pool_period_seconds
-    values[c.MAX_SPEED], values[c.QUICK_SPEED] = MAX_SPEED, QUICK_SPEED
-    values[c.RETAINS_MEMORY] = float(model.retains_memory)
-    values[c.PAGE_CACHE_PER_RUN] = model.page_cache_mb_per_run
-    values[c.RECLAIM_ABOVE] = model.page_cache_share * values[c.MEM_LIMIT]
-    values[c.MEM_NOISE], values[c.SAMPLE_EVERY] = model.memory_noise_mb, variant.memory_sample_seconds
-    values[c.DEPENDENCY_LIMIT] = inf
+    model, values = variant.model, np.zeros(layout.CONSTANTS)
+    values[layout.MEM_BASE], values[layout.MEM_RUN] = model.base_mb, model.run_mb
+    values[layout.MEM_LIMIT] = variant.memory_limit_bytes / MEGABYTE
+    values[layout.CPU_LIMIT] = min(model.cpu_limit_cores, model.usable_cores)
+    values[layout.LATE_AFTER], values[layout.TIMEOUT] = model.late_after_seconds, model.timeout_seconds
+    values[layout.GIVE_UP_AFTER] = model.queue_timeout_seconds
+    values[layout.PEAK_SHARE] = model.peak_share
+    values[layout.ITEM_MB] = variant.cache_item_mb if variant.cache_bytes else 0.0
+    values[layout.SECONDS_PER_TOKEN] = (model.call_per_1000_new_tokens - model.call_per_1000_cached_tokens) / 1000
+    values[layout.STICKY] = float(variant.sticky)
+    values[layout.GRACE] = model.grace_seconds
+    values[layout.SCRAPE_EVERY] = variant.scrape_seconds
+    values[layout.DELIVERY] = model.delivery_seconds
+    values[layout.ERROR_AFTER], values[layout.HANG_AFTER] = model.error_after_seconds, model.hang_after_seconds
+    values[layout.THROTTLED_AFTER] = model.throttled_after_seconds
+    values[layout.ROUTING] = list(Routing).index(variant.routing)
+    values[layout.CLOSE_WHEN_QUEUED] = float(variant.close_when_queued)
+    values[layout.PEERS] = float(variant.has_peers)
+    values[layout.POOL_SIZE], values[layout.POOL_TIMEOUT] = model.pool_size or inf, model.pool_timeout_seconds
+    values[layout.POOL_FROM], values[layout.POOL_UNTIL] = model.pool_period_seconds
+    values[layout.MAX_SPEED], values[layout.QUICK_SPEED] = MAX_SPEED, QUICK_SPEED
+    values[layout.RETAINS_MEMORY] = float(model.retains_memory)
+    values[layout.PAGE_CACHE_PER_RUN] = model.page_cache_mb_per_run
+    values[layout.RECLAIM_ABOVE] = model.page_cache_share * values[layout.MEM_LIMIT]
+    values[layout.MEM_NOISE], values[layout.SAMPLE_EVERY] = model.memory_noise_mb, variant.memory_sample_seconds
+    values[layout.DEPENDENCY_LIMIT] = inf
     if (dependency := variant.dependency) is not None:
-        values[c.DEPENDENCY_LIMIT], values[c.DEPENDENCY_COLLAPSE] = dependency.concurrency, dependency.collapse
-        values[c.DEPENDENCY_FROM], values[c.DEPENDENCY_UNTIL] = dependency.begin_seconds, dependency.end_seconds
-        values[c.DEPENDENCY_IS_PROVIDER] = float(dependency.is_provider)
+        values[layout.DEPENDENCY_LIMIT], values[layout.DEPENDENCY_COLLAPSE] = (
+            dependency.concurrency,
+            dependency.collapse,
+        )
+        values[layout.DEPENDENCY_FROM], values[layout.DEPENDENCY_UNTIL] = (
+            dependency.begin_seconds,
+            dependency.end_seconds,
+        )
+        values[layout.DEPENDENCY_IS_PROVIDER] = float(dependency.is_provider)
     if (calls := variant.calls) is not None:
-        values[c.SET_UP_SECONDS], values[c.SILENT_SHARE] = calls.set_up_seconds, calls.silent_share
-        values[c.UNCOUNTED_SECONDS] = WARM_UP_SECONDS
-    values[c.CALLS_PER_MINUTE], values[c.TOKENS_PER_MINUTE] = variant.calls_per_minute, variant.tokens_per_minute
+        values[layout.SET_UP_SECONDS], values[layout.SILENT_SHARE] = calls.set_up_seconds, calls.silent_share
+        values[layout.UNCOUNTED_SECONDS] = WARM_UP_SECONDS
+    values[layout.CALLS_PER_MINUTE], values[layout.TOKENS_PER_MINUTE] = (
+        variant.calls_per_minute,
+        variant.tokens_per_minute,
+    )
     _describe_agent(values, model)
     return values
 
 
 def _describe_agent(values: Floats, model: ServiceModel) -> None:
-    values[c.CONTENTION] = model.resource_share
-    values[c.RESOURCE_CORES] = min(1.0, model.cpu_limit_cores) if model.resource is Resource.CPU else 0.0
-    values[c.RESOURCE_DELAYS_PROBES] = float(model.resource is not Resource.LOCK)
-    values[c.HAS_PROBE], values[c.PROBES_USE_POOL] = float(model.has_probe), float(model.probes_use_pool)
-    values[c.UNPOOLED_SECONDS] = -inf if model.quick_calls_use_pool else model.quick_seconds or -inf
-    values[c.FULL_OUTCOME], values[c.QUOTA_SHARE] = FULL_OUTCOMES[model.refusal], model.quota_share
-    values[c.SLOW_POD_SHARE], values[c.SLOW_POD_PACE] = model.slow_pod_share, model.slow_pod_speed
-    values[c.COLD_SECONDS], values[c.COLD_PACE] = model.cold_seconds, model.cold_speed
-    values[c.QUEUE_SIZE] = model.queue_size
-    values[c.HIDES_WAIT] = float(model.hides_wait)
-    values[c.QUICK_SECONDS], values[c.LANE_PLACES] = model.quick_seconds, model.lane_places
+    values[layout.CONTENTION] = model.resource_share
+    values[layout.RESOURCE_CORES] = min(1.0, model.cpu_limit_cores) if model.resource is Resource.CPU else 0.0
+    values[layout.RESOURCE_DELAYS_PROBES] = float(model.resource is not Resource.LOCK)
+    values[layout.HAS_PROBE], values[layout.PROBES_USE_POOL] = float(model.has_probe), float(model.probes_use_pool)
+    values[layout.UNPOOLED_SECONDS] = -inf if model.quick_calls_use_pool else model.quick_seconds or -inf
+    values[layout.FULL_OUTCOME], values[layout.QUOTA_SHARE] = FULL_OUTCOMES[model.refusal], model.quota_share
+    values[layout.SLOW_POD_SHARE], values[layout.SLOW_POD_PACE] = model.slow_pod_share, model.slow_pod_speed
+    values[layout.COLD_SECONDS], values[layout.COLD_PACE] = model.cold_seconds, model.cold_speed
+    values[layout.QUEUE_SIZE] = model.queue_size
+    values[layout.HIDES_WAIT] = float(model.hides_wait)
+    values[layout.QUICK_SECONDS], values[layout.LANE_PLACES] = model.quick_seconds, model.lane_places

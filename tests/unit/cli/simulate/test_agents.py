@@ -11,7 +11,7 @@ import pytest
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.settings import Breaker
 from agentscaler_cli.simulate import operator_policy
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import (
     Dependency,
     Growth,
@@ -51,7 +51,7 @@ def test_runs_beyond_the_pool_wait_inside_the_agent() -> None:
     w.advance(100.0)
     assert list(w.state.wait) == [0.0] * 4
     assert list(w.state.latency) == pytest.approx([20.0, 20.0, 38.0, 38.0])
-    assert w.state.counters[0, c.CPU_SECONDS] == pytest.approx(4 * 20 * 0.1)
+    assert w.state.counters[0, layout.CPU_SECONDS] == pytest.approx(4 * 20 * 0.1)
 
 
 @pytest.mark.full
@@ -99,18 +99,18 @@ def test_clients_time_out_on_total_latency() -> None:
     # The pool has one place. The second run would end 34 s after it arrived, and the third one too.
     w = world(workload([0.0, 1.0, 2.0], [20.0, 15.0, 5.0], peak=10.0), 1, agent(pool_size=1, timeout_seconds=30))
     w.advance(100.0)
-    assert list(w.state.fate) == [c.DONE, c.ABANDONED, c.ABANDONED]
-    assert (w.state.counters[0, c.COMPLETED], w.state.counters[0, c.ERRORS]) == (3, 2)
-    assert w.state.counters[0, c.DURATION_SUM] == pytest.approx(20.0 + 30.0 + 30.0)
-    assert w.state.ints[c.VIOLATIONS] == 2
+    assert list(w.state.fate) == [layout.DONE, layout.ABANDONED, layout.ABANDONED]
+    assert (w.state.counters[0, layout.COMPLETED], w.state.counters[0, layout.ERRORS]) == (3, 2)
+    assert w.state.counters[0, layout.DURATION_SUM] == pytest.approx(20.0 + 30.0 + 30.0)
+    assert w.state.ints[layout.VIOLATIONS] == 2
 
 
 def test_an_abandoned_trial_call_does_not_block_the_breaker() -> None:
     breaker = Breaker(failure_rate_threshold_percent=50, permitted_calls_in_half_open_state=1)
     w = world(workload([1.0, 20.0], [100.0, 1.0], peak=10.0), 1, agent(timeout_seconds=10), breaker=breaker)
-    w.state.pod_ints[0, c.BREAKER] = c.OPEN
+    w.state.pod_ints[0, layout.BREAKER] = layout.OPEN
     w.advance(30.0)
-    assert list(w.state.fate) == [c.ABANDONED, c.DONE]
+    assert list(w.state.fate) == [layout.ABANDONED, layout.DONE]
 
 
 def test_a_fixed_heap_does_not_follow_runs() -> None:
@@ -128,8 +128,8 @@ def test_page_cache_fills_and_is_reclaimed_before_an_oom_kill() -> None:
     assert gauge_at(w, 15.0, "memory_max") == pytest.approx(200 + 15 * 10)
     assert gauge_at(w, 150.0, "memory_max") == pytest.approx(950 - 100 + 10)  # The last run freed 100 MB.
     assert gauge_at(w, 210.0, "memory_max") == pytest.approx(950)
-    assert w.state.pods[0, c.PAGE_CACHE_MB] == pytest.approx(950 - 200 - 7 * 100)
-    assert w.state.ints[c.OOM_KILLS] == 0
+    assert w.state.pods[0, layout.PAGE_CACHE_MB] == pytest.approx(950 - 200 - 7 * 100)
+    assert w.state.ints[layout.OOM_KILLS] == 0
 
 
 def test_retained_memory_stays_at_its_peak_until_a_restart() -> None:
@@ -137,7 +137,7 @@ def test_retained_memory_stays_at_its_peak_until_a_restart() -> None:
     w = world(given, 1, agent(retains_memory=True, run_mb=100, workers=9))
     assert gauge_at(w, 60.0, "memory_max") == 700
     assert gauge_at(w, 150.0, "memory_max") == 200
-    assert w.state.ints[c.OOM_KILLS] == 1
+    assert w.state.ints[layout.OOM_KILLS] == 1
 
 
 def test_runs_grow_over_their_period() -> None:
@@ -149,7 +149,7 @@ def test_runs_grow_over_their_period() -> None:
         w.advance(at - 1e-6)
         for later in (1.0, 19.99):  # Before and after the run's peak.
             w.advance(at + later)
-            held.append(w.state.pods[0, c.MEM])
+            held.append(w.state.pods[0, layout.MEM])
     assert held == pytest.approx([210, 210, 220, 220, 230, 230], abs=0.2)
 
 
@@ -192,10 +192,20 @@ def test_every_request_ends_once_with_all_mechanisms_together(routing: Routing) 
         w.order(Orders(int(rng.integers(1, 7)), int(rng.integers(1, 30))))
     w.advance(2000.0)
     ints = w.state.ints
-    ended = [ints[n] for n in (c.DONE_N, c.TIMED_OUT_N, c.FAILED_N, c.KILLED_N, c.REFUSED_N, c.ABANDONED_N)]
+    ended = [
+        ints[n]
+        for n in (
+            layout.DONE_N,
+            layout.TIMED_OUT_N,
+            layout.FAILED_N,
+            layout.KILLED_N,
+            layout.REFUSED_N,
+            layout.ABANDONED_N,
+        )
+    ]
     assert list(np.bincount(w.state.fate, minlength=8)) == [0, 0, *ended]
-    assert min(ints[c.DONE_N], ints[c.KILLED_N], ints[c.ABANDONED_N]) > 0
-    assert ints[c.RUNNING_N] == ints[c.QUEUED_N] == ints[c.ACTIVE_N] == 0
+    assert min(ints[layout.DONE_N], ints[layout.KILLED_N], ints[layout.ABANDONED_N]) > 0
+    assert ints[layout.RUNNING_N] == ints[layout.QUEUED_N] == ints[layout.ACTIVE_N] == 0
     assert np.nanmax(w.state.latency) <= 40
 
 

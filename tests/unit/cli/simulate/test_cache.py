@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import MEGABYTE, Variant
 from agentscaler_cli.simulate.engine.workload import Workload
 from agentscaler_cli.simulate.engine.world import Orders, World
@@ -40,16 +40,16 @@ def test_cached_prefix_blocks_save_tokens() -> None:
     w = world(asking([0, 1], [0, 1, 2], [3, 1]), 1, VARIANT)
     w.advance(100.0)
     # The third request finds 1, but its first block is new, so its prompt shares no prefix.
-    assert w.state.world[c.TOKENS_CACHED] == 2 * 512
-    assert w.state.world[c.TOKENS_FRESH] == (2 + 1 + 2) * 512
-    assert (counted(w, c.CACHE_HITS), counted(w, c.CACHE_MISSES)) == (3, 4)
+    assert w.state.world[layout.TOKENS_CACHED] == 2 * 512
+    assert w.state.world[layout.TOKENS_FRESH] == (2 + 1 + 2) * 512
+    assert (counted(w, layout.CACHE_HITS), counted(w, layout.CACHE_MISSES)) == (3, 4)
 
 
 def test_the_least_recently_used_item_is_evicted() -> None:
     w = world(asking([0], [1], [2], [0], [3], [0], [1]), 1, VARIANT)
     w.advance(100.0)
     # 3 evicts 1, because 0 was used again. At the end, 1 evicts 2.
-    assert (counted(w, c.CACHE_HITS), counted(w, c.CACHE_EVICTIONS)) == (2, 2)
+    assert (counted(w, layout.CACHE_HITS), counted(w, layout.CACHE_EVICTIONS)) == (2, 2)
     assert w.view().gauge("cache_bytes") == pytest.approx(3 * ITEM_MB)
 
 
@@ -58,7 +58,7 @@ def test_a_smaller_cache_applies_on_delivery() -> None:
     w.advance(4.0)
     w.order(Orders(1, cache_bytes=int(MEGABYTE)))
     w.advance(100.0)
-    assert (counted(w, c.CACHE_EVICTIONS), counted(w, c.CACHE_HITS)) == (2, 1)
+    assert (counted(w, layout.CACHE_EVICTIONS), counted(w, layout.CACHE_HITS)) == (2, 1)
 
 
 def test_new_pod_has_an_empty_cache() -> None:
@@ -67,7 +67,7 @@ def test_new_pod_has_an_empty_cache() -> None:
     w.order(Orders(0))
     w.order(Orders(1))
     w.advance(100.0)
-    assert (counted(w, c.CACHE_HITS), counted(w, c.CACHE_MISSES)) == (5, 1)
+    assert (counted(w, layout.CACHE_HITS), counted(w, layout.CACHE_MISSES)) == (5, 1)
 
 
 def test_sticky_sessions_return_to_their_pod() -> None:
@@ -76,8 +76,8 @@ def test_sticky_sessions_return_to_their_pod() -> None:
     for w in (loose, sticky):
         w.state.arrival[1::2] = w.state.arrival[::2]
         w.advance(400.0)
-    assert counted(sticky, c.CACHE_MISSES) == 2
-    assert sticky.state.world[c.TOKENS_CACHED] == 18 * 512
+    assert counted(sticky, layout.CACHE_MISSES) == 2
+    assert sticky.state.world[layout.TOKENS_CACHED] == 18 * 512
 
 
 def test_cache_uses_memory_and_saves_tokens() -> None:
@@ -93,10 +93,10 @@ def test_cache_uses_memory_and_saves_tokens() -> None:
     )
     case = prepare(trace, replace(VARIANT, cache_bytes=int(50 * MEGABYTE)), 0, reference=False)
     w, _, _ = play(case, _Fixed())
-    cached, fresh = w.state.world[c.TOKENS_CACHED], w.state.world[c.TOKENS_FRESH]
+    cached, fresh = w.state.world[layout.TOKENS_CACHED], w.state.world[layout.TOKENS_FRESH]
     assert cached + fresh == n * 512
     assert 0.5 < cached / (cached + fresh) < 0.95
-    assert max(w.state.pods[:, c.CACHE_MB]) <= 50.0
+    assert max(w.state.pods[:, layout.CACHE_MB]) <= 50.0
 
 
 class _Fixed:

@@ -15,7 +15,7 @@ from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
 from agentscaler_cli.simulate import operator_policy
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import ServiceModel, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
 from agentscaler_cli.simulate.run import play, prepare
@@ -55,7 +55,7 @@ def test_failed_abandoned_and_long_runs_have_the_speed_one() -> None:
     given = workload([1.0, 100.0, 200.0, 300.0], [5.0, 70.0, 500.0, 0.05], outages=[(0.0, 2.0, 1.0)])
     w = world(given, 1, Variant(model=ServiceModel(timeout_seconds=80)))
     assert counted(w, 400.0) == {1: runs(1, 1, 1, 1000)}
-    assert list(w.state.fate) == [c.FAILED, c.DONE, c.ABANDONED, c.DONE]
+    assert list(w.state.fate) == [layout.FAILED, layout.DONE, layout.ABANDONED, layout.DONE]
 
 
 def test_a_run_that_has_queued_for_long_is_not_counted() -> None:
@@ -74,7 +74,7 @@ def test_a_removed_pod_takes_its_uncounted_runs_with_it() -> None:
 def test_a_killed_pod_takes_its_uncounted_runs_with_it() -> None:
     w = world(workload([1.0, 20.0, 200.0], [6.0, 5.0, 3.0], peak=[210.0, 9000.0, 210.0]), 1)
     assert counted(w, 300.0) == {1: runs(20)}
-    assert w.state.ints[c.OOM_KILLS] == 1
+    assert w.state.ints[layout.OOM_KILLS] == 1
 
 
 def test_a_new_horizon_applies_to_the_runs_admitted_after_its_delivery() -> None:
@@ -109,7 +109,7 @@ def test_a_pod_exceeds_its_preferred_runs_if_no_peer_has_fewer() -> None:
     w.order(Orders(2, preferred_runs=2))
     w.advance(500.0)
     assert w.state.met.max() == 8
-    assert (w.state.fate == c.DONE).all()
+    assert (w.state.fate == layout.DONE).all()
 
 
 def test_a_pool_limits_the_agent_only_in_its_period() -> None:
@@ -140,7 +140,7 @@ def test_the_operator_sees_each_run_in_one_cohort(monkeypatch: pytest.MonkeyPatc
     sums = [sum(x.runs for x in levels), sum(x.log_speed for x in levels), sum(x.squares for x in cohorts)]
     assert sums == runs(*[8] * 200)
     assert {level.concurrency for level in levels} == {1}
-    assert (seen[-1].counts_cohorts, w.state.ints[c.PREFERRED_RUNS]) == (True, 3)
+    assert (seen[-1].counts_cohorts, w.state.ints[layout.PREFERRED_RUNS]) == (True, 3)
 
 
 def test_an_agent_without_the_counters_has_no_cohorts(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from agentscaler.core.model.settings import Breaker
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import (
     GIBIBYTE,
     RESILIENCE4J,
@@ -67,17 +67,17 @@ class Chaos:
 def test_requests_start_in_fifo_order() -> None:
     w = world(workload([0.0, 1.0, 2.0], [10.0, 10.0, 1.0]), 1, ONE_SLOT)
     w.advance(100.0)
-    assert fates(w) == [c.DONE] * 3
+    assert fates(w) == [layout.DONE] * 3
     assert list(w.state.wait) == pytest.approx([0.0, 9.0, 18.0])
-    assert (w.state.ints[c.LATE], w.state.ints[c.VIOLATIONS]) == (2, 2)
+    assert (w.state.ints[layout.LATE], w.state.ints[layout.VIOLATIONS]) == (2, 2)
 
 
 def test_queued_requests_time_out_after_a_minute() -> None:
     w = world(workload([0.0, 1.0, 30.0], [65.0, 5.0, 5.0]), 1, ONE_SLOT)
     w.advance(200.0)
-    assert fates(w) == [c.DONE, c.TIMED_OUT, c.DONE]
+    assert fates(w) == [layout.DONE, layout.TIMED_OUT, layout.DONE]
     assert list(w.state.wait) == pytest.approx([0.0, 60.0, 35.0])
-    assert w.state.ints[c.VIOLATIONS] == 2
+    assert w.state.ints[layout.VIOLATIONS] == 2
 
 
 def test_pod_serves_after_startup_and_is_billed_from_its_creation() -> None:
@@ -85,9 +85,9 @@ def test_pod_serves_after_startup_and_is_billed_from_its_creation() -> None:
     w.advance(10.0)
     w.order(Orders(2))
     w.advance(39.9)
-    assert fates(w) == [c.RUNNING, c.WAITING]
+    assert fates(w) == [layout.RUNNING, layout.WAITING]
     w.advance(60.0)
-    assert fates(w)[1] == c.DONE
+    assert fates(w)[1] == layout.DONE
     assert w.state.wait[1] == pytest.approx(39.0)
     assert w.billed_seconds() == pytest.approx(60.0 + 50.0)
 
@@ -97,9 +97,9 @@ def test_runs_are_lost_at_the_end_of_the_grace_period() -> None:
     w.advance(10.0)
     w.order(Orders(0))
     w.advance(500.0)
-    assert fates(w) == [c.KILLED]
+    assert fates(w) == [layout.KILLED]
     assert w.billed_seconds() == pytest.approx(130.0)
-    assert w.state.world[c.LOST_SECONDS] == pytest.approx(130.0)
+    assert w.state.world[layout.LOST_SECONDS] == pytest.approx(130.0)
 
 
 def test_draining_pod_exits_with_its_last_run() -> None:
@@ -107,7 +107,7 @@ def test_draining_pod_exits_with_its_last_run() -> None:
     w.advance(10.0)
     w.order(Orders(0))
     w.advance(500.0)
-    assert fates(w) == [c.DONE]
+    assert fates(w) == [layout.DONE]
     assert w.billed_seconds() == pytest.approx(40.0)
 
 
@@ -115,8 +115,8 @@ def test_idle_first_scale_in() -> None:
     w = world(workload([0.0] * 3, [300.0] * 3), 4, ONE_SLOT, scale_in="idle")
     w.advance(31.0)
     w.order(Orders(3))
-    assert w.state.ints[c.LIVE] == 3
-    assert fates(w) == [c.RUNNING] * 3
+    assert w.state.ints[layout.LIVE] == 3
+    assert fates(w) == [layout.RUNNING] * 3
 
 
 def test_pod_above_its_limit_is_oom_killed_and_restarts() -> None:
@@ -124,13 +124,13 @@ def test_pod_above_its_limit_is_oom_killed_and_restarts() -> None:
     given = workload([0.0, 0.0, 0.0, 60.0], [20.0, 20.0, 20.0, 1.0], peak=[700.0, 210.0, 210.0, 210.0], peak_start=0.5)
     w = world(given, 1, Variant(memory_limit_bytes=GIBIBYTE))
     w.advance(9.0)
-    assert fates(w)[:3] == [c.RUNNING] * 3
+    assert fates(w)[:3] == [layout.RUNNING] * 3
     w.advance(39.0)
-    assert fates(w)[:3] == [c.KILLED] * 3
+    assert fates(w)[:3] == [layout.KILLED] * 3
     assert w.view().ready_replicas == 0
     w.advance(62.0)
-    assert fates(w)[3] == c.DONE
-    assert (w.state.ints[c.OOM_KILLS], w.state.ints[c.KILLED_N]) == (1, 3)
+    assert fates(w)[3] == layout.DONE
+    assert (w.state.ints[layout.OOM_KILLS], w.state.ints[layout.KILLED_N]) == (1, 3)
     assert w.billed_seconds() == pytest.approx(62.0)
 
 
@@ -138,15 +138,15 @@ def test_runs_that_start_near_the_memory_limit_are_counted() -> None:
     # 80 % of 1 GiB are 859 MB. The fourth run takes the pod to 150 + 4 x 210 MB, and the fifth finds it empty.
     w = world(workload([0.0, 1.0, 2.0, 3.0, 30.0], 20.0), 1, Variant(memory_limit_bytes=GIBIBYTE))
     w.advance(60.0)
-    assert (w.state.ints[c.CROWDED_N], w.state.ints[c.OOM_KILLS]) == (1, 0)
+    assert (w.state.ints[layout.CROWDED_N], w.state.ints[layout.OOM_KILLS]) == (1, 0)
 
 
 def test_above_its_cpu_limit_everything_in_a_pod_is_slower() -> None:
     w = world(workload([0.0, 0.0], [10.0, 10.0], cores=4.0), 1)
     w.advance(19.9)
-    assert fates(w) == [c.RUNNING] * 2
+    assert fates(w) == [layout.RUNNING] * 2
     w.advance(20.1)
-    assert fates(w) == [c.DONE] * 2
+    assert fates(w) == [layout.DONE] * 2
 
 
 def test_settings_apply_after_the_delivery_delay() -> None:
@@ -161,23 +161,27 @@ def test_unavoidable_provider_failures_are_not_violations() -> None:
     given = workload([10.0, 20.0, 200.0], 5.0, outages=[(0.0, 100.0, 0.3)], fail_draw=[0.1, 0.9, 0.1])
     w = world(given, 1)
     w.advance(300.0)
-    assert fates(w) == [c.FAILED, c.DONE, c.DONE]
-    assert (w.state.ints[c.VIOLATIONS], w.state.ints[c.UNAVOIDABLE], w.state.ints[c.WASTED_CALLS]) == (0, 1, 1)
+    assert fates(w) == [layout.FAILED, layout.DONE, layout.DONE]
+    assert (w.state.ints[layout.VIOLATIONS], w.state.ints[layout.UNAVOIDABLE], w.state.ints[layout.WASTED_CALLS]) == (
+        0,
+        1,
+        1,
+    )
 
 
 def test_a_request_kept_waiting_into_an_outage_is_a_violation() -> None:
     given = workload([0.0, 1.0], [4.0, 5.0], outages=[(3.0, 100.0, 1.0)], fail_draw=[0.5, 0.5])
     w = world(given, 1, ONE_SLOT)
     w.advance(300.0)
-    assert fates(w) == [c.DONE, c.FAILED]
-    assert (w.state.ints[c.VIOLATIONS], w.state.ints[c.UNAVOIDABLE]) == (1, 0)
+    assert fates(w) == [layout.DONE, layout.FAILED]
+    assert (w.state.ints[layout.VIOLATIONS], w.state.ints[layout.UNAVOIDABLE]) == (1, 0)
 
 
 def test_calls_that_hang_hold_their_worker_for_half_a_minute() -> None:
     given = workload([0.0, 1.0], 5.0, outages=[(0.0, 1.0, 1.0)], kind_draw=0.9)
     w = world(given, 1, ONE_SLOT)
     w.advance(300.0)
-    assert fates(w) == [c.FAILED, c.DONE]
+    assert fates(w) == [layout.FAILED, layout.DONE]
     assert w.state.wait[1] == pytest.approx(29.0)
 
 
@@ -187,23 +191,23 @@ def test_breaker_opens_after_failures_and_closes_after_a_successful_trial() -> N
     w = world(given, 1, breaker=EAGER)
     w.advance(100.0)
     # Four failed calls open it at 7 s. The requests at 8 s and 10 s are rejected, and the one at 30 s is the trial.
-    assert fates(w) == [c.FAILED] * 4 + [c.REFUSED] * 2 + [c.DONE] * 2
-    assert w.state.ints[c.HEALTHY_REFUSALS] == 0
+    assert fates(w) == [layout.FAILED] * 4 + [layout.REFUSED] * 2 + [layout.DONE] * 2
+    assert w.state.ints[layout.HEALTHY_REFUSALS] == 0
 
 
 def test_a_breaker_that_counts_calls_needs_a_full_window() -> None:
     given = workload([float(t) for t in range(0, 240, 2)], 1.0, outages=[(0.0, 240.0, 1.0)], fail_draw=0.0)
     w = world(given, 1, breaker=RESILIENCE4J)
     w.advance(400.0)
-    assert fates(w).count(c.FAILED) == 100
+    assert fates(w).count(layout.FAILED) == 100
 
 
 def test_calls_beyond_the_providers_rate_are_throttled() -> None:
     given = workload([0.1 * i for i in range(30)], 1.0)
     w = world(given, 4, Variant(calls_per_minute=10.0))
     w.advance(100.0)
-    assert fates(w).count(c.DONE) == 10
-    assert sum(w.state.counters[:, c.CALLS_429]) == 20
+    assert fates(w).count(layout.DONE) == 10
+    assert sum(w.state.counters[:, layout.CALLS_429]) == 20
 
 
 def test_pods_may_have_queues_of_their_own() -> None:
@@ -221,14 +225,16 @@ def test_every_request_ends_exactly_once() -> None:
         w, _, _ = play(case, Chaos())
         w.advance(w.now + 2000.0)
         ended = np.bincount(w.state.fate, minlength=8)
-        assert ended[c.WAITING] == ended[c.RUNNING] == 0
+        assert ended[layout.WAITING] == ended[layout.RUNNING] == 0
         ints = w.state.ints
-        counted = [ints[n] for n in (c.DONE_N, c.TIMED_OUT_N, c.FAILED_N, c.KILLED_N, c.REFUSED_N)]
-        assert list(ended[c.DONE :]) == [*counted, 0]  # Without a total timeout, no run is abandoned.
+        counted = [
+            ints[n] for n in (layout.DONE_N, layout.TIMED_OUT_N, layout.FAILED_N, layout.KILLED_N, layout.REFUSED_N)
+        ]
+        assert list(ended[layout.DONE :]) == [*counted, 0]  # Without a total timeout, no run is abandoned.
         assert sum(counted) == 3000
         assert min(counted) > 0
-        assert ints[c.RUNNING_N] == ints[c.QUEUED_N] == 0
-        assert ints[c.VIOLATIONS] + ints[c.UNAVOIDABLE] <= 3000
+        assert ints[layout.RUNNING_N] == ints[layout.QUEUED_N] == 0
+        assert ints[layout.VIOLATIONS] + ints[layout.UNAVOIDABLE] <= 3000
 
 
 def test_the_same_seed_gives_the_same_run_and_policies_share_their_draws() -> None:
@@ -270,8 +276,8 @@ def test_an_unscraped_pod_does_not_rank_as_idle() -> None:
     w.advance(41.0)
     # The pod that started at 38 s took the last run and has not been scraped. One of the other two is known to be idle.
     w.order(Orders(2))
-    assert fates(w) == [c.RUNNING, c.DONE, c.DONE, c.RUNNING]
-    assert w.state.ints[c.LIVE] == 2
+    assert fates(w) == [layout.RUNNING, layout.DONE, layout.DONE, layout.RUNNING]
+    assert w.state.ints[layout.LIVE] == 2
 
 
 def test_live_statistics_exclude_terminating_pods() -> None:
@@ -293,7 +299,7 @@ def test_rerouted_requests_keep_their_order() -> None:
     waits = [float(wait) for wait in w.state.wait[2:]]
     starts = [arrival + wait for arrival, wait in zip([1.0, 2.0, 3.0, 4.0], waits, strict=True)]
     assert starts == sorted(starts)
-    assert sorted(fates(w)) == [c.DONE] * 4 + [c.TIMED_OUT] * 2
+    assert sorted(fates(w)) == [layout.DONE] * 4 + [layout.TIMED_OUT] * 2
 
 
 def test_too_many_pods_raise_an_error() -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import ServiceModel, Variant
 from agentscaler_cli.simulate.engine.state import Floats
 from agentscaler_cli.simulate.engine.workload import draw
@@ -41,7 +41,7 @@ def test_waits_in_the_engine_are_those_of_a_plain_queue(load: str, pods: int) ->
     world.advance(trace.duration_seconds + 60)
     expected = waits(trace.arrivals_seconds, workload.requests["service"], 8 * pods)
     assert np.allclose(world.state.wait, expected, atol=1e-4)
-    assert world.state.ints[c.TIMED_OUT_N] == (expected == 60.0).sum()
+    assert world.state.ints[layout.TIMED_OUT_N] == (expected == 60.0).sum()
     assert world.billed_seconds() == pytest.approx(pods * (trace.duration_seconds + 60))
 
 

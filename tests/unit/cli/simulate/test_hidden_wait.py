@@ -7,7 +7,7 @@ from statistics import fmean
 
 import pytest
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import Outage, Routing, ServiceModel, Variant
 from agentscaler_cli.simulate.engine.targets import PodSample
 from agentscaler_cli.simulate.engine.workload import Workload, draw
@@ -19,7 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.simulator]
 
 
 def one_pod(load: Workload, threads: int, timeout: float = inf, *, hides_wait: bool = True) -> World:
-    model = ServiceModel(workers=c.MAX_WORKERS, pool_size=threads, hides_wait=hides_wait, timeout_seconds=timeout)
+    model = ServiceModel(workers=layout.MAX_WORKERS, pool_size=threads, hides_wait=hides_wait, timeout_seconds=timeout)
     return world(load, 1, Variant(routing=Routing.RANDOM, model=model.with_memory(100, 0), memory_limit_bytes=2**40))
 
 
@@ -33,7 +33,7 @@ def scraped(pod: World, at: float) -> PodSample:
 def test_the_exporter_sees_only_runs_that_have_a_thread(hides_wait: bool, in_flight: int, seconds: float) -> None:
     pod = one_pod(workload([1.0] * 4, 20.0), threads=2, hides_wait=hides_wait)
     assert scraped(pod, 15).in_flight == in_flight
-    assert scraped(pod, 45).counters[c.DURATION_SUM] == pytest.approx(seconds)
+    assert scraped(pod, 45).counters[layout.DURATION_SUM] == pytest.approx(seconds)
     assert sorted(pod.state.latency) == pytest.approx([20, 20, 40, 40])
 
 
@@ -41,8 +41,8 @@ def test_clients_give_up_while_the_exporter_counts_only_successes() -> None:
     # The second client leaves while its run has the thread, and the third while its run waits.
     pod = one_pod(workload([1.0, 2.0, 3.0], 20.0), threads=1, timeout=30)
     counters = scraped(pod, 75).counters
-    assert list(pod.state.fate) == [c.DONE, c.ABANDONED, c.ABANDONED]
-    assert list(counters[[c.COMPLETED, c.ERRORS, c.SUCCESS_SUM]]) == pytest.approx([2, 0, 40])
+    assert list(pod.state.fate) == [layout.DONE, layout.ABANDONED, layout.ABANDONED]
+    assert list(counters[[layout.COMPLETED, layout.ERRORS, layout.SUCCESS_SUM]]) == pytest.approx([2, 0, 40])
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,9 @@ def test_the_wait_of_scrapes_and_of_clients_follows_erlangs_formula() -> None:
     pod.advance(load.duration_seconds + 100)
     assert fmean(each.thread_wait_seconds for each in samples) == pytest.approx(expected, rel=0.25)
     assert (pod.state.latency - load.requests["service"]).mean() == pytest.approx(expected, rel=0.15)
-    assert samples[-1].counters[c.DURATION_SUM] / samples[-1].counters[c.COMPLETED] == pytest.approx(1, rel=0.03)
+    assert samples[-1].counters[layout.DURATION_SUM] / samples[-1].counters[layout.COMPLETED] == pytest.approx(
+        1, rel=0.03
+    )
 
 
 def test_pods_cannot_be_sampled_between_scrapes() -> None:

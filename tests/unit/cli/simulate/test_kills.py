@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 import pytest
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import GIBIBYTE, Variant, Workers
 from agentscaler_cli.simulate.operator_policy import Agentscaler
 from agentscaler_cli.simulate.run import Timeline, play, prepare
@@ -33,5 +33,5 @@ def test_pods_oom_killed_at_their_initial_workers_recover_with_fewer(seed: int) 
     kills = np.array(timeline.oom_kills)
     assert 0 < kills[settled] < 30
     assert kills[-1] - kills[settled] <= 10, "few kills occur after the workers have settled"
-    done = world.state.ints[c.DONE_N] / len(times)
+    done = world.state.ints[layout.DONE_N] / len(times)
     assert done > 0.9

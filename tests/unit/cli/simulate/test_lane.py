@@ -8,7 +8,7 @@ from typing import Any
 import numpy as np
 import pytest
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import Routing, ServiceModel, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
 from tests.support.core.simulated import workload, world
@@ -28,7 +28,7 @@ def service(
     return world(workload(*zip(*requests, strict=True), cores=0.0), pods, variant)
 
 
-def finished(w: World) -> c.State:
+def finished(w: World) -> layout.State:
     w.advance(300.0)
     return w.state
 
@@ -51,9 +51,9 @@ def test_calls_wait_for_a_place_outside_the_queue_and_count_only_in_cohorts(rout
     assert scraped_at_15(w) == [1, 1]
     s = finished(w)
     assert list(s.wait[2:]) == pytest.approx([0] * 4 + [QUICK] * 2)
-    assert list(s.counters[0, [c.STARTED, c.COMPLETED, c.DURATION_SUM]]) == pytest.approx([2, 2, 30])
-    assert s.queue_counters[c.QUEUE_WAIT :].sum() == 2
-    assert w.view().cohort_counters(quick=True)[:, c.COHORT_RUNS].sum() == 6
+    assert list(s.counters[0, [layout.STARTED, layout.COMPLETED, layout.DURATION_SUM]]) == pytest.approx([2, 2, 30])
+    assert s.queue_counters[layout.QUEUE_WAIT :].sum() == 2
+    assert w.view().cohort_counters(quick=True)[:, layout.COHORT_RUNS].sum() == 6
 
 
 def test_a_call_in_the_lane_holds_no_worker() -> None:
@@ -62,28 +62,28 @@ def test_a_call_in_the_lane_holds_no_worker() -> None:
 
 def test_a_call_takes_a_free_worker_if_the_lane_is_full() -> None:
     s = finished(service([(1, 10)] + [(2, QUICK)] * 5, workers=2))
-    assert (s.wait.max(), s.counters[0, c.COMPLETED]) == (0, 2)
+    assert (s.wait.max(), s.counters[0, layout.COMPLETED]) == (0, 2)
 
 
 def test_without_long_runs_quick_calls_are_limited_and_counted() -> None:
     s = finished(service([(1, QUICK)] * 3, queue_size=1))
-    assert list(s.fate) == [c.DONE, c.DONE, c.REFUSED]
-    assert (s.wait[1], s.counters[0, c.COMPLETED]) == pytest.approx((QUICK, 2))
+    assert list(s.fate) == [layout.DONE, layout.DONE, layout.REFUSED]
+    assert (s.wait[1], s.counters[0, layout.COMPLETED]) == pytest.approx((QUICK, 2))
 
 
 def test_a_quick_call_does_not_go_to_the_scout() -> None:
     w = service([(1, 50)] * 3 + [(10 + n, QUICK) for n in range(20)], 2, Routing.SHARED, workers=2)
     w.order(Orders(2, workers=8, preferred_runs=1, trial_runs=8))
     w.advance(9.0)
-    shared = w.state.counters[:, c.SHARED_RUNS].sum()
-    assert finished(w).counters[:, c.SHARED_RUNS].sum() == shared
+    shared = w.state.counters[:, layout.SHARED_RUNS].sum()
+    assert finished(w).counters[:, layout.SHARED_RUNS].sum() == shared
 
 
 @pytest.mark.parametrize(("arrival", "in_flight"), [(14.1, 1), (13.9, 2)])
 def test_a_call_becomes_a_run_after_a_second(arrival: float, in_flight: int) -> None:
     w = service([(1, 20), (arrival, QUICK)], **IN_POOL)
     assert scraped_at_15(w) == [in_flight, 0]
-    assert list(finished(w).counters[0, [c.STARTED, c.COMPLETED]]) == [2, 2]
+    assert list(finished(w).counters[0, [layout.STARTED, layout.COMPLETED]]) == [2, 2]
 
 
 @pytest.mark.parametrize(("gap", "passed"), [(0.0, 4), (1.1, 2)])
@@ -101,7 +101,7 @@ def test_a_slow_kind_gets_one_place_if_it_has_been_quick(quick_before: int) -> N
 
 def test_a_call_that_gets_no_place_times_out() -> None:
     s = finished(service([(1, 10)] + [(2, QUICK)] * 3, lane_places=1, give_up_after_seconds=0.3))
-    assert list(s.fate[1:]) == [c.DONE, c.DONE, c.TIMED_OUT]
+    assert list(s.fate[1:]) == [layout.DONE, layout.DONE, layout.TIMED_OUT]
 
 
 @pytest.mark.parametrize("routing", list(Routing))
@@ -113,5 +113,5 @@ def test_every_request_ends_when_pods_leave(routing: Routing, model: dict[str, A
     w.advance(2.0)
     w.order(Orders(1))
     s = finished(w)
-    assert (s.fate >= c.DONE).all()
-    assert s.ints[c.QUEUED_N] == s.queue_length.sum() == s.pod_ints[:, c.LANE_CALLS].sum() == 0
+    assert (s.fate >= layout.DONE).all()
+    assert s.ints[layout.QUEUED_N] == s.queue_length.sum() == s.pod_ints[:, layout.LANE_CALLS].sum() == 0

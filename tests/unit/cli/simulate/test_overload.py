@@ -14,7 +14,7 @@ from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.core.model.target import Target
 from agentscaler_cli.simulate import operator_policy
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import Dependency, Refusal, Resource, Rollout, Routing, ServiceModel, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
 from agentscaler_cli.simulate.run import play, prepare, simulate
@@ -37,7 +37,7 @@ def played(variant: Variant, arrivals: list[float], service: Any, until: float, 
 
 
 def started(w: World) -> list[int]:
-    return [int(w.state.counters[p, c.STARTED]) for p in w.state.live[: w.state.ints[c.LIVE]]]
+    return [int(w.state.counters[p, layout.STARTED]) for p in w.state.live[: w.state.ints[layout.LIVE]]]
 
 
 @pytest.mark.parametrize(("share", "runs", "seconds"), [(0.5, 1, 10), (0.5, 2, 12.5), (0.5, 8, 40), (1.0, 3, 30)])
@@ -61,21 +61,21 @@ def test_what_shows_a_busy_resource(resource: Resource, limit: float, cores: flo
     w = played(variant, [0.0, 0.0], 9000.0, 3001.0)
     counters = w.state.counters[0]
     assert w.view().rate("cpu", 60) == pytest.approx(cores)
-    assert counters[c.PROBES] == 300
-    assert counters[c.SLOW_PROBES] / 300 == pytest.approx(slow_share, abs=0.07)
+    assert counters[layout.PROBES] == 300
+    assert counters[layout.SLOW_PROBES] / 300 == pytest.approx(slow_share, abs=0.07)
 
 
 @pytest.mark.parametrize(("shares_pool", "slow"), [(True, 5), (False, 0)])
 def test_a_full_pool_delays_the_probes_that_need_it(shares_pool: bool, slow: int) -> None:
     w = played(agent(pool_size=2, has_probe=True, probes_use_pool=shares_pool), [1.0, 1.0], [55.0, 99.0], 121.0)
-    assert list(w.state.counters[0, [c.PROBES, c.SLOW_PROBES]]) == [12, slow]
+    assert list(w.state.counters[0, [layout.PROBES, layout.SLOW_PROBES]]) == [12, slow]
 
 
 @pytest.mark.parametrize(("status", "errors", "speed"), [(Refusal(429), 0, 1000), (Refusal(503), 1, 1)])
 def test_a_refusal_fails_the_run_but_only_503_is_an_error(status: Refusal, errors: int, speed: int) -> None:
     w = played(agent(pool_size=1, refusal=status), [1.0, 2.0], 10.0, 100.0)
-    assert (w.state.ints[c.DONE_N], w.state.ints[c.FAILED_N]) == (1, 1)
-    assert list(w.state.counters[0, [c.COMPLETED, c.ERRORS]]) == [2, errors]
+    assert (w.state.ints[layout.DONE_N], w.state.ints[layout.FAILED_N]) == (1, 1)
+    assert list(w.state.counters[0, [layout.COMPLETED, layout.ERRORS]]) == [2, errors]
     assert w.view().cohort_counters()[1, :2] == pytest.approx([1, log(speed)])
 
 
@@ -90,7 +90,7 @@ def test_the_gate_reports_the_pool_after_four_separate_refusals_and_forgets_it()
 
 def test_a_quota_refuses_runs_at_any_load_and_shows_no_limit() -> None:
     w = played(agent(pool_size=4, quota_share=0.2), list(np.arange(12.0) * 9), 5.0, 150.0, fail_draw=[0.9, 0.5] * 6)
-    assert list(w.state.fate) == [c.DECLINED, c.DONE] * 6
+    assert list(w.state.fate) == [layout.DECLINED, layout.DONE] * 6
     assert w.view().gauge("accepted_concurrency") == 0
 
 
@@ -125,14 +125,14 @@ def test_a_shared_server_can_lose_throughput(collapse: float, seconds: float) ->
 @pytest.mark.parametrize(("routing", "pods"), [(Routing.RANDOM, 1), (Routing.SHARED, 2)])
 def test_a_full_queue_rejects_runs(routing: Routing, pods: int) -> None:
     w = played(replace(agent(workers=1, queue_size=3), routing=routing), [1.0] * 10, 5.0, 100.0, pods=pods)
-    assert w.state.ints[c.DONE_N] == 4 * pods
-    assert w.state.queue_counters[c.REJECTED] == w.state.ints[c.REFUSED_N] == 10 - 4 * pods
+    assert w.state.ints[layout.DONE_N] == 4 * pods
+    assert w.state.queue_counters[layout.REJECTED] == w.state.ints[layout.REFUSED_N] == 10 - 4 * pods
 
 
 def test_the_queue_grows_to_the_runs_that_have_just_started() -> None:
     arrivals = [*(1.0 + each / 10 for each in range(100)), *[12.0] * 50]
     w = played(agent(workers=1, queue_size=3), arrivals, 0.05, 100.0)
-    assert w.state.ints[c.REFUSED_N] == 50 - 1 - 30
+    assert w.state.ints[layout.REFUSED_N] == 50 - 1 - 30
 
 
 def test_a_pod_can_have_256_workers() -> None:
@@ -199,14 +199,14 @@ def test_the_operator_sees_what_the_gates_report(monkeypatch: pytest.MonkeyPatch
     assert (seen.value(SignalName.SLOW_PROBE_RATE), seen.value(SignalName.PEER_LINKS)) == (0, 2)
     assert seen.value(SignalName.SHARED_RUN_RATE) > 0
     assert sum(level.runs for level in seen.cohort.quick) == 15
-    assert w.state.ints[c.TRIAL_RUNS] == 6
+    assert w.state.ints[layout.TRIAL_RUNS] == 6
 
 
 def test_a_plain_service_has_no_peers_and_no_scout(monkeypatch: pytest.MonkeyPatch) -> None:
     _, seen, w = inputs(monkeypatch, Variant(routing=Routing.RANDOM))
     names = (SignalName.PEER_LINKS, SignalName.SHARED_RUN_RATE, SignalName.ACCEPTED_CONCURRENCY)
     assert [seen.value(name) for name in names] == [None] * 3
-    assert w.state.ints[c.TRIAL_RUNS] == 0
+    assert w.state.ints[layout.TRIAL_RUNS] == 0
 
 
 def test_the_operator_sees_a_rollout(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,7 +7,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import RESILIENCE4J, Routing, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
 from tests.support.core.simulated import poisson_workload, workload, world
@@ -19,7 +19,7 @@ PINNED = Variant(routing=Routing.PINNED).with_workers(2)
 
 
 def started(w: World) -> list[int]:
-    return [int(w.state.counters[p, c.STARTED]) for p in w.state.live[: w.state.ints[c.LIVE]]]
+    return [int(w.state.counters[p, layout.STARTED]) for p in w.state.live[: w.state.ints[layout.LIVE]]]
 
 
 def mean_wait(routing: Routing) -> float:
@@ -51,9 +51,9 @@ def test_random_routing_uses_only_ready_pods() -> None:
 @pytest.mark.parametrize(("routing", "rejects"), [(Routing.RANDOM, 0.5), (Routing.LEAST_LOADED, 0.0)])
 def test_a_service_does_not_avoid_an_open_breaker(routing: Routing, rejects: float) -> None:
     w = world(workload(list(np.arange(1000.0)), 0.5), 2, Variant(routing=routing), breaker=RESILIENCE4J)
-    w.state.pod_ints[0, c.BREAKER], w.state.pods[0, c.OPEN_UNTIL] = c.OPEN, np.inf
+    w.state.pod_ints[0, layout.BREAKER], w.state.pods[0, layout.OPEN_UNTIL] = layout.OPEN, np.inf
     w.advance(1001.0)
-    assert w.state.ints[c.REFUSED_N] / 1000 == pytest.approx(rejects, abs=0.05)
+    assert w.state.ints[layout.REFUSED_N] / 1000 == pytest.approx(rejects, abs=0.05)
 
 
 def scaled_out(variant: Variant, seconds: float = 1800.0) -> World:
@@ -72,7 +72,7 @@ def test_pinned_clients_ignore_new_pods() -> None:
 def test_connection_close_spreads_pinned_clients() -> None:
     w = scaled_out(replace(PINNED, close_when_queued=True))
     assert started(w)[1:] == pytest.approx([1800] * 3, rel=0.25)
-    assert not (w.state.fate[w.state.arrival > 600] == c.TIMED_OUT).any()
+    assert not (w.state.fate[w.state.arrival > 600] == layout.TIMED_OUT).any()
 
 
 def test_connections_stay_open_without_a_queue() -> None:
@@ -87,4 +87,4 @@ def test_pinned_clients_reconnect_when_their_pod_is_removed() -> None:
     w.order(Orders(1))
     w.advance(1200.0)
     assert len(set(w.state.connections)) == 1
-    assert (w.state.fate == c.DONE).all()
+    assert (w.state.fate == layout.DONE).all()
