@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from functools import cache
+from enum import IntEnum
+from functools import cache, partial
 from math import ceil, log
 from pathlib import Path
 from typing import Any
@@ -23,6 +24,27 @@ STARTS = 4096
 """Number of startup times that are drawn. The n-th pod start uses the n-th one."""
 POOL_MEDIAN_SECONDS, POOL_P95_SECONDS, POOL_P99_SECONDS = 6.1, 28.0, 60.0
 """Quantiles of the measured call durations, used when the trace collection is not available."""
+
+
+class Draw(IntEnum):
+    """The quantities that have a random stream each. The values seed the streams, so a change alters every result."""
+
+    SERVICE_TIME = 1
+    PEAK_MEMORY = 2
+    PEAK_START = 3
+    FAILURE = 4
+    CORES = 5
+    OUTAGES = 6
+    KIND = 7
+    START_UP = 8
+    PHASE = 9
+    KERNEL = 10
+    CALL_SEQUENCE = 11
+
+
+def random_stream(trace_name: str, seed: int, quantity: Draw) -> np.random.Generator:
+    """Return the random numbers for one quantity, which do not depend on how many the others use."""
+    return np.random.default_rng([seed, crc32(trace_name.encode()), quantity.value])
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -87,45 +109,43 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         calls: durations to sample if the trace has neither durations nor tokens; None: log-normal durations.
     """
     model, count = variant.model, len(trace)
-
-    def stream(number: int) -> np.random.Generator:
-        return np.random.default_rng([seed, crc32(trace.name.encode()), number])
+    stream = partial(random_stream, trace.name, seed)
 
     arrival = np.ascontiguousarray(trace.arrivals_seconds, dtype=np.float64)
-    service = _service(trace, model, stream(1), calls)
+    service = _service(trace, model, stream(Draw.SERVICE_TIME), calls)
     if (slow := variant.slowdown) is not None:
         slowed = (slow.begin_seconds <= arrival) & (arrival < slow.end_seconds)
         service = np.where(slowed, slow.factor * service, service)
-    fail = stream(4).random(count)
-    outages = _failures(variant, trace.duration_seconds, stream(6))
+    fail = stream(Draw.FAILURE).random(count)
+    outages = _failures(variant, trace.duration_seconds, stream(Draw.OUTAGES))
     tokens = np.zeros(count)
     if trace.input_tokens is not None and trace.output_tokens is not None:
         tokens = trace.input_tokens + trace.output_tokens
-    peak = model.peaks(stream(2).random(count), variant.memory)
+    peak = model.peaks(stream(Draw.PEAK_MEMORY).random(count), variant.memory)
     requests = {
         "arrival": arrival,
         "service": service,
         "reply": _first_reply(trace, service),
         "peak": peak if variant.growth is None else peak * variant.growth.at(arrival),
-        "peak_start": (1.0 - model.peak_share) * stream(3).random(count),
-        "cores": model.cores(stream(5).random(count)),
+        "peak_start": (1.0 - model.peak_share) * stream(Draw.PEAK_START).random(count),
+        "cores": model.cores(stream(Draw.CORES).random(count)),
         "fail_draw": fail,
-        "kind_draw": stream(7).random(count),
+        "kind_draw": stream(Draw.KIND).random(count),
         "tokens": np.ascontiguousarray(tokens, dtype=np.float64),
         **_looked_up(trace),
         "doomed": ((fail < outages.share_at(arrival)) | (1.0 - fail < model.quota_share)).astype(np.uint8),
     }
     sequence, long = CallSequence(), service[service > model.quick_seconds]
     if variant.calls is not None and len(long):
-        sequence = draw_sequence(variant.calls, float(long.mean()), stream(11), trace.steps)
+        sequence = draw_sequence(variant.calls, float(long.mean()), stream(Draw.CALL_SEQUENCE), trace.steps)
     return Workload(
         name=trace.name,
         seed=seed,
         duration_seconds=trace.duration_seconds,
         requests=requests,
         outages=outages,
-        start_up=_start_ups(variant, stream(8)),
-        phase=float(stream(9).random()),
+        start_up=_start_ups(variant, stream(Draw.START_UP)),
+        phase=float(stream(Draw.PHASE).random()),
         call_sequence=sequence,
     )
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from math import inf, isfinite
-from zlib import crc32
 
 import numpy as np
 
@@ -17,7 +16,7 @@ from agentscaler_cli.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RAND
 from agentscaler_cli.simulate.engine.model import MEGABYTE, Refusal, Resource, Routing, ServiceModel, Variant
 from agentscaler_cli.simulate.engine.scrape import View
 from agentscaler_cli.simulate.engine.state import Floats
-from agentscaler_cli.simulate.engine.workload import Workload
+from agentscaler_cli.simulate.engine.workload import Draw, Workload, random_stream
 
 SCALE_IN = {"idle": IDLE_FIRST, "newest": NEWEST_FIRST, "random": RANDOM}
 """Which pods are terminated first: by deletion cost, in Kubernetes' default order, or at random."""
@@ -86,7 +85,7 @@ class World:
             _constants(variant),
             workload.start_up,
             (outages.begin, outages.end, outages.share),
-            draws=np.random.default_rng([workload.seed, crc32(workload.name.encode()), 10]).random((2, layout.DRAWS)),
+            draws=random_stream(workload.name, workload.seed, Draw.KERNEL).random((2, layout.DRAWS)),
             call_sums=workload.call_sequence.sums,
             connections=variant.connections,
         )
