@@ -39,7 +39,8 @@ def clear_cache(state: State, pod: int) -> None:
 
 @compiled
 def _take_out(state: State, pod: int, item: int) -> None:
-    older, newer = state.older[pod, item], state.newer[pod, item]
+    older = state.older[pod, item]
+    newer = state.newer[pod, item]
     state.newer[pod, older] = newer
     state.older[pod, newer] = older
     state.older[pod, item] = NOT_HELD
@@ -66,7 +67,8 @@ def look_up(state: State, pod: int, request: int) -> float:
     if not has_cache(state, pod):
         return float(state.base_cached[request])
     end = state.newer.shape[1] - 1
-    leading, spared = True, 0.0
+    leading = True
+    spared = 0.0
     for at in range(state.item_offsets[request], state.item_offsets[request + 1]):
         item = state.items[at]
         held = state.older[pod, item] != NOT_HELD
@@ -79,7 +81,8 @@ def look_up(state: State, pod: int, request: int) -> float:
         else:
             state.counters[pod, layout.CACHE_MISSES] += 1
         newest = state.older[pod, end]
-        state.older[pod, item], state.newer[pod, item] = newest, end
+        state.older[pod, item] = newest
+        state.newer[pod, item] = end
         state.newer[pod, newest] = item
         state.older[pod, end] = item
         state.pods[pod, layout.CACHE_MB] += state.constants[layout.ITEM_MB]

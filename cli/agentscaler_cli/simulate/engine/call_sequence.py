@@ -45,7 +45,8 @@ def draw_sequence(calls: Calls, run_seconds: float, rng: np.random.Generator, re
         tasks = np.repeat(rng.lognormal(0.0, TASK_SIGMA, STEPS // STEPS_PER_TASK), STEPS_PER_TASK)
         waits = tasks * rng.exponential(calls.tool_seconds, STEPS)
         firsts = CALL_MEDIAN_SECONDS * rng.lognormal(0.0, CALL_SIGMA, STEPS)
-    size, scale = len(waits), min(run_seconds / SHORT_RUN_SECONDS, 1.0)
+    size = len(waits)
+    scale = min(run_seconds / SHORT_RUN_SECONDS, 1.0)
     further = np.where(rng.random(size) < calls.fan_out_share, rng.integers(1, MAX_PARALLEL, size), 0)
     calling = firsts * (1.0 + STRAGGLER_SHARE * further)
     open_seconds = (further + 1) * (firsts + calling) / 2

@@ -51,14 +51,18 @@ def count_pods(state: State, old: bool) -> int:
 @compiled
 def _victim(state: State, mode: int, old: bool) -> int:
     """Return the next pod to terminate among those of old images, or among those of the current one."""
-    victim, low, second = -1, np.inf, np.inf
+    victim = -1
+    low = np.inf
+    second = np.inf
     for position in range(state.ints[layout.LIVE]):
         pod = state.live[position]
         if not _belongs(state, pod, old):
             continue
         first, then = _rank(state, pod, mode)
         if first < low or (first == low and then < second):
-            victim, low, second = pod, first, then
+            victim = pod
+            low = first
+            second = then
     return victim
 
 

@@ -31,7 +31,11 @@ def pool_late(
     seconds = len(ready)
     requests = len(arrival)
     longest = seconds + 1
-    first, arrived, running, late, billed = 0, 0, 0, 0, 0.0
+    first = 0
+    arrived = 0
+    running = 0
+    late = 0
+    billed = 0.0
     for second in range(seconds):
         running -= ends[second]
         while arrived < requests and arrival[arrived] < second + 1:
@@ -60,8 +64,10 @@ def in_service(arrival: Floats, service: Floats, load: Floats) -> None:
     """Add to `load` the mean concurrency in each second, assuming that every request starts on arrival."""
     seconds = len(load)
     for request in range(len(arrival)):
-        begin, end = arrival[request], min(arrival[request] + service[request], float(seconds))
-        first, last = int(begin), int(end)
+        begin = arrival[request]
+        end = min(arrival[request] + service[request], float(seconds))
+        first = int(begin)
+        last = int(end)
         if first >= seconds:
             continue
         if first == last:

@@ -21,14 +21,16 @@ from agentscaler_cli.simulate.engine.state import SHARED, State
 @inlined
 def push(state: State, queue: int, request: int) -> None:
     """Insert a request into a queue by arrival time. A rerouted request can be older than those already queued."""
-    before, after = -1, -1
+    before = -1
+    after = -1
     if state.queue_length[queue] > 0:
         if state.arrival[state.queue_tail[queue]] <= state.arrival[request]:
             before = state.queue_tail[queue]
         else:
             after = state.queue_head[queue]
             while state.arrival[after] <= state.arrival[request]:
-                before, after = after, state.behind[after]
+                before = after
+                after = state.behind[after]
     state.behind[request] = after
     if before < 0:
         state.queue_head[queue] = request
@@ -115,7 +117,8 @@ def serve(state: State, now: float) -> None:
 @inlined
 def submit(state: State, request: int, now: float) -> None:
     """Start or queue the request as a run, unless the queue is full."""
-    queued, size = state.queue_length[SHARED], state.constants[layout.QUEUE_SIZE]
+    queued = state.queue_length[SHARED]
+    size = state.constants[layout.QUEUE_SIZE]
     if queued >= size and queued >= queue_room(state, ready_pods(state), now) * ready_pods(state):
         overflow(state, request)
         return
@@ -159,14 +162,47 @@ def _exported_runs(state: State, pod: int) -> int:
     return runs_in(state, pod)
 
 
+@inlined
+def _scrape_counters(state: State, pod: int) -> None:
+    """Add the increase of a pod's counters to the totals. Its first scrape shows no increase."""
+    seen = state.pod_ints[pod, layout.EXPORTED] == 1
+    for column in range(layout.POD_COUNTERS):
+        if seen:
+            state.totals[column] += state.counters[pod, column] - state.exported[pod, column]
+        state.exported[pod, column] = state.counters[pod, column]
+    state.pod_ints[pod, layout.EXPORTED] = 1
+
+
+@inlined
+def _complete_row(state: State, here: int) -> None:
+    """Write the running sums of the gauges, and the counters, into the row of this scrape."""
+    before = (state.ints[layout.SCRAPES] - 1) % state.rows.shape[0]
+    row = state.rows[here]
+    for column in range(layout.N_GAUGES):
+        row[layout.N_GAUGES + column] = row[column] + (
+            state.rows[before, layout.N_GAUGES + column] if state.ints[layout.SCRAPES] > 0 else 0.0
+        )
+    for column in range(layout.POD_COUNTERS):
+        row[layout.POD_PART + column] = state.totals[column]
+    for column in range(layout.QUEUE_COUNTERS):
+        row[layout.QUEUE_PART + column] = state.queue_counters[column]
+
+
 @compiled
 def scrape(state: State, now: float) -> None:
     """Record what Prometheus reads from all pods that have started."""
     here = state.ints[layout.SCRAPES] % state.rows.shape[0]
-    before = (state.ints[layout.SCRAPES] - 1) % state.rows.shape[0]
     row = state.rows[here]
-    busy, serving, fullest, worst, memory, cache = 0.0, 0.0, 0.0, 0.0, 0.0, 0.0
-    pods, serving_pods, worst_breaker, accepted = 0, 0, 0, np.inf
+    busy = 0.0
+    serving = 0.0
+    fullest = 0.0
+    worst = 0.0
+    memory = 0.0
+    cache = 0.0
+    pods = 0
+    serving_pods = 0
+    worst_breaker = 0
+    accepted = np.inf
     for position in range(state.ints[layout.LIVE]):
         pod = state.live[position]
         if state.pod_ints[pod, layout.STATUS] == layout.STARTING:
@@ -186,26 +222,24 @@ def scrape(state: State, now: float) -> None:
         cache = max(cache, state.pods[pod, layout.CACHE_MB])
         worst_breaker = max(worst_breaker, breaker_state(state, pod, now))
         accepted = min(accepted, accepted_concurrency(state, pod, now))
-        seen = state.pod_ints[pod, layout.EXPORTED] == 1
-        for column in range(layout.POD_COUNTERS):
-            if seen:
-                state.totals[column] += state.counters[pod, column] - state.exported[pod, column]
-            state.exported[pod, column] = state.counters[pod, column]
-        state.pod_ints[pod, layout.EXPORTED] = 1
+        _scrape_counters(state, pod)
         state.pod_ints[pod, layout.BUSY_BEFORE] = state.pod_ints[pod, layout.BUSY_SCRAPED]
         state.pod_ints[pod, layout.BUSY_SCRAPED] = runs
-    row[0], row[1], row[2], row[3], row[4] = busy, serving, fullest, state.ints[layout.QUEUED_N], pods
-    row[5], row[6], row[7] = worst, memory / pods if pods > 0 else 0.0, state.ints[layout.WORKERS]
-    row[8], row[9], row[10], row[11] = worst_breaker, cache, state.ints[layout.LIVE], serving_pods
+    # The columns follow `layout.GAUGES`.
+    row[0] = busy
+    row[1] = serving
+    row[2] = fullest
+    row[3] = state.ints[layout.QUEUED_N]
+    row[4] = pods
+    row[5] = worst
+    row[6] = memory / pods if pods > 0 else 0.0
+    row[7] = state.ints[layout.WORKERS]
+    row[8] = worst_breaker
+    row[9] = cache
+    row[10] = state.ints[layout.LIVE]
+    row[11] = serving_pods
     row[12] = accepted if accepted < np.inf else 0.0
-    for column in range(layout.N_GAUGES):
-        row[layout.N_GAUGES + column] = row[column] + (
-            state.rows[before, layout.N_GAUGES + column] if state.ints[layout.SCRAPES] > 0 else 0.0
-        )
-    for column in range(layout.POD_COUNTERS):
-        row[layout.POD_PART + column] = state.totals[column]
-    for column in range(layout.QUEUE_COUNTERS):
-        row[layout.QUEUE_PART + column] = state.queue_counters[column]
+    _complete_row(state, here)
     state.ints[layout.SCRAPES] += 1
     state.world[layout.NEXT_SCRAPE] += state.constants[layout.SCRAPE_EVERY]
 
@@ -245,12 +279,14 @@ def arrive(state: State, now: float) -> None:
 @inlined
 def _next_pod(state: State) -> tuple[float, int]:
     """Return the time of the next pod event, and the pod."""
-    at, next_pod = np.inf, -1
+    at = np.inf
+    next_pod = -1
     for position in range(state.ints[layout.LIVE]):
         pod = state.live[position]
         due = min(state.pods[pod, layout.NEXT], state.pods[pod, layout.DEADLINE])
         if due < at:
-            at, next_pod = due, pod
+            at = due
+            next_pod = pod
     return at, next_pod
 
 
@@ -259,14 +295,16 @@ def _next_give_up(state: State) -> tuple[float, int]:
     """Return the time of the next queue timeout, and the queue."""
     if state.ints[layout.QUEUED_N] == 0:
         return np.inf, SHARED
-    at, next_queue = np.inf, SHARED
+    at = np.inf
+    next_queue = SHARED
     if state.queue_length[SHARED] > 0:
         at = state.arrival[state.queue_head[SHARED]]
     if state.constants[layout.ROUTING] != layout.ROUTE_SHARED:
         for position in range(state.ints[layout.LIVE]):
             pod = state.live[position]
             if state.queue_length[pod] > 0 and state.arrival[state.queue_head[pod]] < at:
-                at, next_queue = state.arrival[state.queue_head[pod]], pod
+                at = state.arrival[state.queue_head[pod]]
+                next_queue = pod
     return max(at + state.constants[layout.GIVE_UP_AFTER], state.world[layout.NOW]), next_queue
 
 

@@ -74,7 +74,8 @@ def _holds_long_run(state: State, queue: int) -> bool:
 @compiled
 def treatment(state: State, pod: int, now: float) -> int:
     """Return what the gate of the pod does with a quick call now."""
-    calls, overdue = 0, 0
+    calls = 0
+    overdue = 0
     for slot in range(state.pod_ints[pod, layout.BUSY]):
         request = state.slot_ints[pod, slot, layout.REQUEST]
         if may_use_lane(state, request):
@@ -85,7 +86,8 @@ def treatment(state: State, pod: int, now: float) -> int:
     )
     if not has_long or state.pod_ints[pod, layout.BUSY] >= layout.MAX_WORKERS:
         return AS_RUN
-    excess_seconds, any_quick = 0.0, state.pod_ints[pod, layout.WAS_QUICK] == 1
+    excess_seconds = 0.0
+    any_quick = state.pod_ints[pod, layout.WAS_QUICK] == 1
     for call in range(min(state.pod_ints[pod, layout.TIMED_CALLS], layout.DURATIONS_KEPT)):
         excess_seconds += state.quick_durations[pod, call] - OVERDUE_SECONDS
         any_quick = any_quick or state.quick_durations[pod, call] < OVERDUE_SECONDS

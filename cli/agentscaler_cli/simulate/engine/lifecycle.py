@@ -74,7 +74,8 @@ def oldest_waiting(state: State, pod: int) -> int:
 @compiled
 def next_timeout(state: State, pod: int) -> tuple[float, int]:
     """Return when the next run of the pod times out, at its client or in its wait for the pool, and its slot."""
-    at, next_slot = np.inf, -1
+    at = np.inf
+    next_slot = -1
     for slot in range(state.pod_ints[pod, layout.BUSY]):
         request = state.slot_ints[pod, slot, layout.REQUEST]
         due = state.arrival[request] + state.constants[layout.TIMEOUT]
@@ -83,14 +84,16 @@ def next_timeout(state: State, pod: int) -> tuple[float, int]:
         elif state.constants[layout.HIDES_WAIT] > 0:
             continue  # A thread does not notice that its client has left.
         if due < at:
-            at, next_slot = due, slot
+            at = due
+            next_slot = slot
     return at, next_slot
 
 
 @inlined
 def plan(state: State, pod: int) -> None:
     """Compute the pod's speed and the time of its next event."""
-    cpu, most = state.pods[pod, layout.CPU], state.constants[layout.CPU_LIMIT]
+    cpu = state.pods[pod, layout.CPU]
+    most = state.constants[layout.CPU_LIMIT]
     pace = state.pods[pod, layout.PACE] * (
         state.constants[layout.COLD_PACE] if state.pods[pod, layout.WARMS_AT] < np.inf else 1.0
     )
@@ -119,7 +122,9 @@ def plan(state: State, pod: int) -> None:
 @compiled
 def share_dependency(state: State) -> None:
     """Slow down all runs equally while more of them are active than the shared dependency can serve."""
-    now, limit, active = state.world[layout.NOW], state.constants[layout.DEPENDENCY_LIMIT], state.ints[layout.ACTIVE_N]
+    now = state.world[layout.NOW]
+    limit = state.constants[layout.DEPENDENCY_LIMIT]
+    active = state.ints[layout.ACTIVE_N]
     limited = (
         active > limit and state.constants[layout.DEPENDENCY_FROM] <= now < state.constants[layout.DEPENDENCY_UNTIL]
     )
@@ -160,7 +165,8 @@ def free_slot(state: State, pod: int, slot: int) -> None:
     if state.pod_ints[pod, layout.STATUS] == layout.DRAINING:
         state.ints[layout.LEAVING_RUNS] -= 1
     if last == 0:
-        state.pods[pod, layout.MEM], state.pods[pod, layout.CPU] = state.constants[layout.MEM_BASE], 0.0
+        state.pods[pod, layout.MEM] = state.constants[layout.MEM_BASE]
+        state.pods[pod, layout.CPU] = 0.0
 
 
 @compiled
@@ -201,7 +207,8 @@ def _begin(state: State, pod: int, now: float) -> None:
     state.pods[pod, layout.READY_AT] = now + state.start_up[state.ints[layout.STARTS] % len(state.start_up)]
     state.ints[layout.STARTS] += 1
     state.pods[pod, layout.NEXT] = state.pods[pod, layout.READY_AT]
-    state.pods[pod, layout.MEM], state.pods[pod, layout.CPU] = state.constants[layout.MEM_BASE], 0.0
+    state.pods[pod, layout.MEM] = state.constants[layout.MEM_BASE]
+    state.pods[pod, layout.CPU] = 0.0
     clear_cache(state, pod)
     state.pods[pod, layout.SPEED] = 1.0
     reset_breaker(state, pod)
@@ -223,10 +230,8 @@ def create_pod(state: State, now: float) -> int:
     state.pod_ints[pod, layout.ORDINAL] = state.ints[layout.CREATED_PODS]
     state.ints[layout.CREATED_PODS] += 1
     state.pod_ints[pod, layout.POD_IMAGE] = state.ints[layout.IMAGE]
-    state.pods[pod, layout.POOL], state.pods[pod, layout.RESOURCE_SHARE] = (
-        state.constants[layout.POOL_SIZE],
-        state.constants[layout.CONTENTION],
-    )
+    state.pods[pod, layout.POOL] = state.constants[layout.POOL_SIZE]
+    state.pods[pod, layout.RESOURCE_SHARE] = state.constants[layout.CONTENTION]
     state.pods[pod, layout.PACE] = (
         state.constants[layout.SLOW_POD_PACE]
         if pod_draw(state, pod, 0) < state.constants[layout.SLOW_POD_SHARE]

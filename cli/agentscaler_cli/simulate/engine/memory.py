@@ -18,7 +18,8 @@ CROWDED_SHARE = 0.8
 @compiled
 def reset_memory(state: State, pod: int, now: float) -> None:
     """Start a container without page cache or retained memory."""
-    state.pods[pod, layout.PAGE_CACHE_MB], state.pods[pod, layout.RETAINED_MB] = 0.0, 0.0
+    state.pods[pod, layout.PAGE_CACHE_MB] = 0.0
+    state.pods[pod, layout.RETAINED_MB] = 0.0
     state.pods[pod, layout.SAMPLE_AT] = now if state.constants[layout.SAMPLE_EVERY] > 0 else np.inf
 
 

@@ -30,9 +30,12 @@ def count_open_calls(state: State, pod: int, seconds: float) -> None:
     ready_at = state.pods[pod, layout.READY_AT]
     if ready_at > 0 and state.pods[pod, layout.SEEN] < ready_at + state.constants[layout.UNCOUNTED_SECONDS]:
         return
-    runs, failing, working = state.pod_ints[pod, layout.BUSY] - state.pod_ints[pod, layout.LANE_CALLS], 0.0, 0.0
+    runs = state.pod_ints[pod, layout.BUSY] - state.pod_ints[pod, layout.LANE_CALLS]
+    failing = 0.0
+    working = 0.0
     for slot in range(state.pod_ints[pod, layout.BUSY]):
-        request, outcome = state.slot_ints[pod, slot, layout.REQUEST], state.slot_ints[pod, slot, layout.OUTCOME]
+        request = state.slot_ints[pod, slot, layout.REQUEST]
+        outcome = state.slot_ints[pod, slot, layout.OUTCOME]
         is_silent = (
             state.kind_draw[request] < state.constants[layout.SILENT_SHARE]
             or state.service[request] <= state.constants[layout.QUICK_SECONDS]

@@ -55,11 +55,13 @@ def contend(state: State, pod: int) -> float:
 
     This is the finite-source queue with one server. Erlang's loss formula gives the probability that it is idle.
     """
-    share, runs = state.pods[pod, layout.RESOURCE_SHARE], state.pod_ints[pod, layout.ACTIVE]
+    share = state.pods[pod, layout.RESOURCE_SHARE]
+    runs = state.pod_ints[pod, layout.ACTIVE]
     if share == 0.0 or runs == 0:
         state.pods[pod, layout.RESOURCE_BUSY] = 0.0
         return 1.0
-    away, idle = (1.0 - share) / share, 1.0
+    away = (1.0 - share) / share
+    idle = 1.0
     for count in range(1, runs + 1):
         idle = away * idle / (count + away * idle)
     state.pods[pod, layout.RESOURCE_BUSY] = 1.0 - idle

@@ -50,7 +50,8 @@ def call_outcome(state: State, request: int, now: float) -> int:
     if state.fail_draw[request] < outage_share(state, now):
         state.ints[layout.WASTED_CALLS] += 1
         return layout.SERVER_ERROR if state.kind_draw[request] < 0.5 else layout.HANGS
-    calls, tokens = state.constants[layout.CALLS_PER_MINUTE], state.constants[layout.TOKENS_PER_MINUTE]
+    calls = state.constants[layout.CALLS_PER_MINUTE]
+    tokens = state.constants[layout.TOKENS_PER_MINUTE]
     if calls == np.inf and tokens == np.inf:
         return layout.OK
     minutes = (now - state.world[layout.REFILLED_AT]) / 60.0
@@ -71,13 +72,15 @@ def _set_times(state: State, pod: int, slot: int) -> None:
     """Schedule the events of a new run on its pod's clock."""
     constants = state.constants
     clock = state.pods[pod, layout.CLOCK]
-    request, outcome = state.slot_ints[pod, slot, layout.REQUEST], state.slot_ints[pod, slot, layout.OUTCOME]
+    request = state.slot_ints[pod, slot, layout.REQUEST]
+    outcome = state.slot_ints[pod, slot, layout.OUTCOME]
     if outcome == layout.OK:
         spared = look_up(state, pod, request)
         state.world[layout.TOKENS_FRESH] += state.input_tokens[request] - spared
         state.world[layout.TOKENS_CACHED] += spared
         longer = constants[layout.SECONDS_PER_TOKEN] * (state.base_cached[request] - spared)
-        service, share = max(state.service[request] + longer, MIN_SECONDS), state.peak_start[request]
+        service = max(state.service[request] + longer, MIN_SECONDS)
+        share = state.peak_start[request]
         state.slot_times[pod, slot, layout.REPLY] = clock + min(state.reply[request], service)
         state.slot_times[pod, slot, layout.PEAK_ON] = clock + share * service
         state.slot_times[pod, slot, layout.PEAK_OFF] = clock + (share + constants[layout.PEAK_SHARE]) * service
@@ -110,15 +113,18 @@ def _activate(state: State, pod: int, slot: int, now: float) -> None:
 def _enter_agent(state: State, pod: int, slot: int, now: float) -> None:
     """Let the agent start the new run, keep it waiting for its pool, or refuse it."""
     request = state.slot_ints[pod, slot, layout.REQUEST]
-    pooled, outcome = state.service[request] > state.constants[layout.UNPOOLED_SECONDS], layout.OK
+    pooled = state.service[request] > state.constants[layout.UNPOOLED_SECONDS]
+    outcome = layout.OK
     if 1.0 - state.fail_draw[request] < state.constants[layout.QUOTA_SHARE]:
-        pooled, outcome = False, layout.ANSWERS_429
+        pooled = False
+        outcome = layout.ANSWERS_429
     elif pooled and state.pod_ints[pod, layout.ACTIVE] >= pool_size(state, pod, now):
         outcome = int(state.constants[layout.FULL_OUTCOME])
         if outcome != layout.NOT_SENT:
             pooled = False
             note_refusal(state, pod, now)
-    state.slot_ints[pod, slot, layout.POOLED], state.slot_ints[pod, slot, layout.OUTCOME] = pooled, outcome
+    state.slot_ints[pod, slot, layout.POOLED] = pooled
+    state.slot_ints[pod, slot, layout.OUTCOME] = outcome
     state.slot_began[pod, slot] = now
     if pooled and outcome == layout.OK:
         _activate(state, pod, slot, now)
@@ -191,7 +197,8 @@ def start_request(state: State, pod: int, request: int, now: float, in_lane: boo
     state.pod_ints[pod, layout.BUSY] = slot + 1
     note_admission(state, pod, request)
     state.pod_ints[pod, layout.LANE_CALLS] += in_lane
-    state.slot_ints[pod, slot, layout.REQUEST], state.slot_ints[pod, slot, layout.IN_LANE] = request, in_lane
+    state.slot_ints[pod, slot, layout.REQUEST] = request
+    state.slot_ints[pod, slot, layout.IN_LANE] = in_lane
     _enter_agent(state, pod, slot, now)
     trial = (
         state.pod_ints[pod, layout.BREAKER] != layout.CLOSED and state.slot_ints[pod, slot, layout.POOLED] == 1
@@ -286,11 +293,15 @@ def _from_peak(state: State, pod: int, slot: int) -> None:
 def _next_in_pod(state: State, pod: int, now: float) -> tuple[int, int]:
     """Advance the pod's clock to its next event, and return the run and the kind of that event."""
     pass_time(state, pod, now)
-    first, run, kind = np.inf, 0, 0
+    first = np.inf
+    run = 0
+    kind = 0
     for slot in range(state.pod_ints[pod, layout.BUSY]):
         for column in range(layout.SLOT_TIMES):
             if state.slot_times[pod, slot, column] < first:
-                first, run, kind = state.slot_times[pod, slot, column], slot, column
+                first = state.slot_times[pod, slot, column]
+                run = slot
+                kind = column
     state.pods[pod, layout.CLOCK] = max(state.pods[pod, layout.CLOCK], first)
     return run, kind
 

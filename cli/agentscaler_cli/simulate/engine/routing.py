@@ -19,7 +19,10 @@ NO_POD, REJECT = -1, -2
 @inlined
 def _least_loaded(state: State, now: float, queued: bool) -> int:
     """Return the least loaded pod that can start a run now. With `queued`, a pod without a free worker qualifies."""
-    best, lowest, ready, admitting = NO_POD, np.inf, False, False
+    best = NO_POD
+    lowest = np.inf
+    ready = False
+    admitting = False
     for position in range(state.ints[layout.LIVE]):
         pod = state.live[position]
         if state.pod_ints[pod, layout.STATUS] != layout.READY:
@@ -30,7 +33,8 @@ def _least_loaded(state: State, now: float, queued: bool) -> int:
         admitting = True
         load = runs_in(state, pod) + (state.queue_length[pod] if queued else 0)
         if load < lowest and (queued or load < state.ints[layout.WORKERS]):
-            best, lowest = pod, load
+            best = pod
+            lowest = load
     return REJECT if best == NO_POD and ready and not admitting else best
 
 
@@ -58,11 +62,14 @@ def _random_ready(state: State, uniform: float) -> int:
 @inlined
 def _scout(state: State, now: float) -> int:
     """Return the ready pod that tries a higher concurrency. It is drawn again in each horizon."""
-    turn, scout, highest = 1 + int(now / state.world[layout.HORIZON]), NO_POD, -1.0
+    turn = 1 + int(now / state.world[layout.HORIZON])
+    scout = NO_POD
+    highest = -1.0
     for position in range(state.ints[layout.LIVE]):
         pod = state.live[position]
         if state.pod_ints[pod, layout.STATUS] == layout.READY and pod_draw(state, pod, turn) > highest:
-            scout, highest = pod, pod_draw(state, pod, turn)
+            scout = pod
+            highest = pod_draw(state, pod, turn)
     return scout
 
 
@@ -70,7 +77,8 @@ def _scout(state: State, now: float) -> int:
 def _among_peers(state: State, least: int, request: int, now: float) -> int:
     """Return the pod that starts the request: the scout, the random pod that receives it, or the least loaded one."""
     pod = _random_ready(state, request_draw(state, request))
-    runs, preferred = runs_in(state, pod), state.ints[layout.PREFERRED_RUNS]
+    runs = runs_in(state, pod)
+    preferred = state.ints[layout.PREFERRED_RUNS]
     full = runs >= state.ints[layout.WORKERS] or not admits(state, pod, now)
     chosen = least if full or runs_in(state, least) < preferred <= runs else pod
     if state.ints[layout.TRIAL_RUNS] > 0 and now == state.arrival[request]:

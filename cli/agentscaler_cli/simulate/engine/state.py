@@ -388,7 +388,8 @@ def empty(
         call_sums: the sums of a `CallSequence`.
         connections: number of keep-alive connections.
     """
-    request_count, pods = len(requests["arrival"]), MAX_PODS
+    request_count = len(requests["arrival"])
+    pods = MAX_PODS
     rows = int(600 / constants[SCRAPE_EVERY]) + 16
     cached = int(requests["items"].max()) + 2 if constants[ITEM_MB] > 0 and len(requests["items"]) else 1
     lists = (min(MAX_PODS, max(1, CACHE_PLACES // cached)), cached)
@@ -396,7 +397,8 @@ def empty(
     world[SETTINGS_AT] = np.inf
     world[NEXT_SECOND] = np.inf
     world[DEPENDENCY_SPEED] = 1.0
-    world[REQUEST_TOKENS], world[MODEL_TOKENS] = constants[CALLS_PER_MINUTE], constants[TOKENS_PER_MINUTE]
+    world[REQUEST_TOKENS] = constants[CALLS_PER_MINUTE]
+    world[MODEL_TOKENS] = constants[TOKENS_PER_MINUTE]
     return State(
         **requests,
         fate=np.zeros(request_count, np.int8),

@@ -108,7 +108,8 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         seed: determines all draws, together with the trace's name. Each quantity has its own random stream.
         calls: durations to sample if the trace has neither durations nor tokens; None: log-normal durations.
     """
-    model, count = variant.model, len(trace)
+    model = variant.model
+    count = len(trace)
     stream = partial(random_stream, trace.name, seed)
 
     arrival = np.ascontiguousarray(trace.arrivals_seconds, dtype=np.float64)
@@ -135,7 +136,8 @@ def draw(trace: Trace, variant: Variant, seed: int, calls: Floats | None = None)
         **_looked_up(trace),
         "doomed": ((fail < outages.share_at(arrival)) | (1.0 - fail < model.quota_share)).astype(np.uint8),
     }
-    sequence, long = CallSequence(), service[service > model.quick_seconds]
+    sequence = CallSequence()
+    long = service[service > model.quick_seconds]
     if variant.calls is not None and len(long):
         sequence = draw_sequence(variant.calls, float(long.mean()), stream(Draw.CALL_SEQUENCE), trace.steps)
     return Workload(

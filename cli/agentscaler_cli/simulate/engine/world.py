@@ -75,7 +75,8 @@ class World:
             interpreted: whether Python interprets the kernel, which saves its compilation.
         """
         self._kernel = kernel(interpreted=interpreted)
-        self.workload, self.variant = workload, variant
+        self.workload = workload
+        self.variant = variant
         phase = workload.phase * DECISION_SECONDS
         self.decision_phase = phase
         scrape_phase = phase % variant.scrape_seconds
@@ -93,7 +94,8 @@ class World:
         self.warm_up_pod_seconds = 0.0
         self._max_workers = layout.MAX_WORKERS - variant.model.lane_places
         self._scale_in = SCALE_IN[scale_in]
-        ints, world = self.state.ints, self.state.world
+        ints = self.state.ints
+        world = self.state.world
         ints[layout.WORKERS] = ints[layout.NEW_WORKERS] = min(variant.model.workers, self._max_workers)
         ints[layout.PREFERRED_RUNS] = ints[layout.NEW_PREFERRED_RUNS] = layout.MAX_WORKERS
         world[layout.HORIZON] = world[layout.NEW_HORIZON] = DEFAULT_HORIZON_SECONDS
@@ -126,13 +128,12 @@ class World:
 
     def _advance(self, until: float) -> None:
         """Run the kernel. Stop it at the start of a rollout, and in a rollout whenever a pod becomes ready."""
-        state, rollout = self.state, self.variant.rollout
+        state = self.state
+        rollout = self.variant.rollout
         if rollout is not None and rollout.at_seconds <= until and not state.ints[layout.IMAGE]:
             self._kernel.advance(state, float(rollout.at_seconds))
-            state.constants[layout.POOL_SIZE], state.constants[layout.CONTENTION] = (
-                rollout.pool_size or inf,
-                rollout.resource_share,
-            )
+            state.constants[layout.POOL_SIZE] = rollout.pool_size or inf
+            state.constants[layout.CONTENTION] = rollout.resource_share
             state.ints[layout.IMAGE] += 1
             state.ints[layout.VERSION] += 1
         while state.ints[layout.IMAGE] and self._kernel.count_pods(state, True) and self.now < until:
@@ -168,12 +169,11 @@ class World:
             if self.breaker is not None:
                 state.new_breaker[:] = _breaker(self.breaker)
             self._deliver()
-        horizon, preferred = (
-            orders.horizon_seconds or DEFAULT_HORIZON_SECONDS,
-            orders.preferred_runs or layout.MAX_WORKERS,
-        )
+        horizon = orders.horizon_seconds or DEFAULT_HORIZON_SECONDS
+        preferred = orders.preferred_runs or layout.MAX_WORKERS
         if horizon != state.world[layout.NEW_HORIZON] or preferred != state.ints[layout.NEW_PREFERRED_RUNS]:
-            state.world[layout.NEW_HORIZON], state.ints[layout.NEW_PREFERRED_RUNS] = horizon, preferred
+            state.world[layout.NEW_HORIZON] = horizon
+            state.ints[layout.NEW_PREFERRED_RUNS] = preferred
             self._deliver()
         if self.variant.has_peers and (trial := orders.trial_runs or 0) != state.ints[layout.NEW_TRIAL_RUNS]:
             state.ints[layout.NEW_TRIAL_RUNS] = trial
@@ -204,11 +204,14 @@ def _breaker(breaker: Breaker) -> Floats:
 
 
 def _constants(variant: Variant) -> Floats:
-    model, values = variant.model, np.zeros(layout.CONSTANTS)
-    values[layout.MEM_BASE], values[layout.MEM_RUN] = model.base_mb, model.run_mb
+    model = variant.model
+    values = np.zeros(layout.CONSTANTS)
+    values[layout.MEM_BASE] = model.base_mb
+    values[layout.MEM_RUN] = model.run_mb
     values[layout.MEM_LIMIT] = variant.memory_limit_bytes / MEGABYTE
     values[layout.CPU_LIMIT] = min(model.cpu_limit_cores, model.usable_cores)
-    values[layout.LATE_AFTER], values[layout.TIMEOUT] = model.late_after_seconds, model.timeout_seconds
+    values[layout.LATE_AFTER] = model.late_after_seconds
+    values[layout.TIMEOUT] = model.timeout_seconds
     values[layout.GIVE_UP_AFTER] = model.queue_timeout_seconds
     values[layout.PEAK_SHARE] = model.peak_share
     values[layout.ITEM_MB] = variant.cache_item_mb if variant.cache_bytes else 0.0
@@ -217,36 +220,35 @@ def _constants(variant: Variant) -> Floats:
     values[layout.GRACE] = model.grace_seconds
     values[layout.SCRAPE_EVERY] = variant.scrape_seconds
     values[layout.DELIVERY] = model.delivery_seconds
-    values[layout.ERROR_AFTER], values[layout.HANG_AFTER] = model.error_after_seconds, model.hang_after_seconds
+    values[layout.ERROR_AFTER] = model.error_after_seconds
+    values[layout.HANG_AFTER] = model.hang_after_seconds
     values[layout.THROTTLED_AFTER] = model.throttled_after_seconds
     values[layout.ROUTING] = list(Routing).index(variant.routing)
     values[layout.CLOSE_WHEN_QUEUED] = float(variant.close_when_queued)
     values[layout.PEERS] = float(variant.has_peers)
-    values[layout.POOL_SIZE], values[layout.POOL_TIMEOUT] = model.pool_size or inf, model.pool_timeout_seconds
+    values[layout.POOL_SIZE] = model.pool_size or inf
+    values[layout.POOL_TIMEOUT] = model.pool_timeout_seconds
     values[layout.POOL_FROM], values[layout.POOL_UNTIL] = model.pool_period_seconds
-    values[layout.MAX_SPEED], values[layout.QUICK_SPEED] = MAX_SPEED, QUICK_SPEED
+    values[layout.MAX_SPEED] = MAX_SPEED
+    values[layout.QUICK_SPEED] = QUICK_SPEED
     values[layout.RETAINS_MEMORY] = float(model.retains_memory)
     values[layout.PAGE_CACHE_PER_RUN] = model.page_cache_mb_per_run
     values[layout.RECLAIM_ABOVE] = model.page_cache_share * values[layout.MEM_LIMIT]
-    values[layout.MEM_NOISE], values[layout.SAMPLE_EVERY] = model.memory_noise_mb, variant.memory_sample_seconds
+    values[layout.MEM_NOISE] = model.memory_noise_mb
+    values[layout.SAMPLE_EVERY] = variant.memory_sample_seconds
     values[layout.DEPENDENCY_LIMIT] = inf
     if (dependency := variant.dependency) is not None:
-        values[layout.DEPENDENCY_LIMIT], values[layout.DEPENDENCY_COLLAPSE] = (
-            dependency.concurrency,
-            dependency.collapse,
-        )
-        values[layout.DEPENDENCY_FROM], values[layout.DEPENDENCY_UNTIL] = (
-            dependency.begin_seconds,
-            dependency.end_seconds,
-        )
+        values[layout.DEPENDENCY_LIMIT] = dependency.concurrency
+        values[layout.DEPENDENCY_COLLAPSE] = dependency.collapse
+        values[layout.DEPENDENCY_FROM] = dependency.begin_seconds
+        values[layout.DEPENDENCY_UNTIL] = dependency.end_seconds
         values[layout.DEPENDENCY_IS_PROVIDER] = float(dependency.is_provider)
     if (calls := variant.calls) is not None:
-        values[layout.SET_UP_SECONDS], values[layout.SILENT_SHARE] = calls.set_up_seconds, calls.silent_share
+        values[layout.SET_UP_SECONDS] = calls.set_up_seconds
+        values[layout.SILENT_SHARE] = calls.silent_share
         values[layout.UNCOUNTED_SECONDS] = WARM_UP_SECONDS
-    values[layout.CALLS_PER_MINUTE], values[layout.TOKENS_PER_MINUTE] = (
-        variant.calls_per_minute,
-        variant.tokens_per_minute,
-    )
+    values[layout.CALLS_PER_MINUTE] = variant.calls_per_minute
+    values[layout.TOKENS_PER_MINUTE] = variant.tokens_per_minute
     _describe_agent(values, model)
     return values
 
@@ -255,11 +257,16 @@ def _describe_agent(values: Floats, model: ServiceModel) -> None:
     values[layout.CONTENTION] = model.resource_share
     values[layout.RESOURCE_CORES] = min(1.0, model.cpu_limit_cores) if model.resource is Resource.CPU else 0.0
     values[layout.RESOURCE_DELAYS_PROBES] = float(model.resource is not Resource.LOCK)
-    values[layout.HAS_PROBE], values[layout.PROBES_USE_POOL] = float(model.has_probe), float(model.probes_use_pool)
+    values[layout.HAS_PROBE] = float(model.has_probe)
+    values[layout.PROBES_USE_POOL] = float(model.probes_use_pool)
     values[layout.UNPOOLED_SECONDS] = -inf if model.quick_calls_use_pool else model.quick_seconds or -inf
-    values[layout.FULL_OUTCOME], values[layout.QUOTA_SHARE] = FULL_OUTCOMES[model.refusal], model.quota_share
-    values[layout.SLOW_POD_SHARE], values[layout.SLOW_POD_PACE] = model.slow_pod_share, model.slow_pod_speed
-    values[layout.COLD_SECONDS], values[layout.COLD_PACE] = model.cold_seconds, model.cold_speed
+    values[layout.FULL_OUTCOME] = FULL_OUTCOMES[model.refusal]
+    values[layout.QUOTA_SHARE] = model.quota_share
+    values[layout.SLOW_POD_SHARE] = model.slow_pod_share
+    values[layout.SLOW_POD_PACE] = model.slow_pod_speed
+    values[layout.COLD_SECONDS] = model.cold_seconds
+    values[layout.COLD_PACE] = model.cold_speed
     values[layout.QUEUE_SIZE] = model.queue_size
     values[layout.HIDES_WAIT] = float(model.hides_wait)
-    values[layout.QUICK_SECONDS], values[layout.LANE_PLACES] = model.quick_seconds, model.lane_places
+    values[layout.QUICK_SECONDS] = model.quick_seconds
+    values[layout.LANE_PLACES] = model.lane_places
