@@ -29,7 +29,7 @@ from demo.observed import Observations
 from demo.options import options
 from demo.plan import CLIENT_TIMEOUT_SECONDS, GOAL_TIMEOUT_SECONDS, QUIET_RATE, Event, Phase, manifest
 from demo.report import WIDTH, judged, keep, show
-from demo.stage import Stage, stage
+from demo.stage import DemoComponents, stage
 from demo.view import View
 from demo.watch import follow, follow_operator
 from harness import tools
@@ -117,7 +117,13 @@ def main() -> int:
 
 
 def _run_phase(
-    number: int, phases: tuple[Phase, ...], parts: Stage, observed: Observations, view: View, *, late_seconds: float
+    number: int,
+    phases: tuple[Phase, ...],
+    parts: DemoComponents,
+    observed: Observations,
+    view: View,
+    *,
+    late_seconds: float,
 ) -> Span:
     """Run one phase and perform its acts on schedule. `late_seconds` is the queue-wait target."""
     phase, began = phases[number], time.time()
@@ -151,7 +157,7 @@ def _run_phase(
     return Span(phase, began, time.time(), None if goal is None else reached)
 
 
-def _await_last_responses(parts: Stage, view: View, ended: float) -> None:
+def _await_last_responses(parts: DemoComponents, view: View, ended: float) -> None:
     """Wait for the runs of the last phase to finish, because they are judged too."""
     parts.load.set_rate(0)
     deadline = ended + LAST_RESPONSES_SECONDS
@@ -160,7 +166,7 @@ def _await_last_responses(parts: Stage, view: View, ended: float) -> None:
         time.sleep(STEP_SECONDS)
 
 
-def _keep_running(parts: Stage, console: Console) -> None:
+def _keep_running(parts: DemoComponents, console: Console) -> None:
     """Print how to reach the components, and wait for Ctrl-C."""
     parts.load.set_rate(QUIET_RATE)
     kubectl = tools.ensure("kubectl")["kubectl"]

@@ -46,7 +46,7 @@ MAX_DURATION_SECONDS = 12 * 3600.0
 
 
 @dataclass
-class Stage:
+class DemoComponents:
     """The running components of a demo."""
 
     cluster: ControlPlane
@@ -89,7 +89,7 @@ class Stage:
 
 
 @contextmanager
-def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
+def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[DemoComponents]:
     """Start all components, apply the manifest and wait for ready pods. Stop everything on exit.
 
     Args:
@@ -143,7 +143,7 @@ def stage(manifest: Manifest, *, operator_on: bool) -> Iterator[Stage]:
             )
         )
         parts = (upstream.process, *cluster.processes, fleet.process, load.process, *([operator] if operator else []))
-        yield Stage(cluster, upstream, fleet, prometheus, load, operator, operator_url, parts)
+        yield DemoComponents(cluster, upstream, fleet, prometheus, load, operator, operator_url, parts)
 
 
 def plain_objects(manifest: Manifest) -> list[dict[str, Any]]:

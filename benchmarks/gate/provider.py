@@ -139,7 +139,7 @@ SCENARIOS: Final = (
 )
 
 
-class _Stage:
+class _ProviderAndAgents:
     """The provider, the agents and the gates of one scenario."""
 
     def __init__(self, scenario: Scenario, directory: Path) -> None:
@@ -225,7 +225,7 @@ async def measure_all(directory: Path) -> list[Row]:
     """Run all scenarios at the same time. They wait far more than they compute."""
     python = ensure("openai", HERE / "openai.lock")
     async with AsyncExitStack() as stack:
-        stages = [_Stage(each, directory) for each in SCENARIOS]
+        stages = [_ProviderAndAgents(each, directory) for each in SCENARIOS]
         for each in stages:
             await each.start(stack, python)
         return [row for rows in await asyncio.gather(*(each.measure() for each in stages)) for row in rows]

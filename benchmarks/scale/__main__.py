@@ -12,7 +12,7 @@ from rich.console import Console
 from benchmarks.scale import report
 from benchmarks.scale.fleet import FLEETS, Use, agents
 from benchmarks.scale.phases import Schedule, measure
-from benchmarks.scale.stage import Stage
+from benchmarks.scale.stage import MeasuredComponents
 from benchmarks.scale.window import Row
 
 
@@ -47,7 +47,9 @@ def main() -> None:
     reacts = Use.BUSY in FLEETS[arguments.fleet] and not arguments.no_react
     planned = agents(sizes[-1], arguments.fleet, reacts=reacts)
     stages = [
-        Stage(planned, arguments.scrape_seconds, log=None if baseline else arguments.log, baseline=baseline)
+        MeasuredComponents(
+            planned, arguments.scrape_seconds, log=None if baseline else arguments.log, baseline=baseline
+        )
         for baseline in ("", *arguments.baseline)
     ]
     schedule = Schedule(

@@ -11,7 +11,7 @@ from pathlib import Path
 import psutil
 from prometheus_client.parser import text_string_to_metric_families
 
-from benchmarks.scale.stage import Operator, Stage
+from benchmarks.scale.stage import MeasuredComponents, Operator
 from harness.process import Process
 
 WRITES = {"create", "patch", "update", "delete"}
@@ -60,7 +60,7 @@ class Reading:
     """By `resource` or `resource/subresource`."""
 
 
-def read(stage: Stage, operator: Operator) -> Reading:
+def read(stage: MeasuredComponents, operator: Operator) -> Reading:
     """Read the operator's own metrics."""
     values: defaultdict[str, float] = defaultdict(float)
     writes: Counter[str] = Counter()
@@ -84,7 +84,7 @@ def read(stage: Stage, operator: Operator) -> Reading:
     )
 
 
-def seen_requests(stage: Stage) -> tuple[Counter[str], Counter[str]]:
+def seen_requests(stage: MeasuredComponents) -> tuple[Counter[str], Counter[str]]:
     """Read the API server's counts of the writes that only the operator makes, and of the LISTs of its kinds."""
     writes: Counter[str] = Counter()
     lists: Counter[str] = Counter()

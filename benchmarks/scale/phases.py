@@ -16,7 +16,7 @@ from benchmarks.scale.cpu_limit import limited
 from benchmarks.scale.fleet import FAST_INTERVAL_SECONDS, Use
 from benchmarks.scale.gauges import read
 from benchmarks.scale.shards import measure_shards
-from benchmarks.scale.stage import Stage
+from benchmarks.scale.stage import MeasuredComponents
 from benchmarks.scale.window import Row, Window
 
 READY_SECONDS = 900.0
@@ -55,7 +55,7 @@ class Schedule:
     """Whether it then continues with two shards."""
 
 
-def measure(stages: Sequence[Stage], schedule: Schedule, progress: Log) -> Generator[Row, None, None]:
+def measure(stages: Sequence[MeasuredComponents], schedule: Schedule, progress: Log) -> Generator[Row, None, None]:
     """Measure the phases one after the other. A phase that does not finish in time still yields its row.
 
     Args:
@@ -86,7 +86,7 @@ def measure(stages: Sequence[Stage], schedule: Schedule, progress: Log) -> Gener
             yield from measure_shards(stages[0], schedule.rest_seconds)
 
 
-def _wait(stage: Stage, condition: Callable[[], bool], seconds: float) -> bool:
+def _wait(stage: MeasuredComponents, condition: Callable[[], bool], seconds: float) -> bool:
     """Wait for a condition and return whether it came true. Raise an error if the operator has exited."""
     deadline = time.monotonic() + seconds
     while not condition():
@@ -97,7 +97,7 @@ def _wait(stage: Stage, condition: Callable[[], bool], seconds: float) -> bool:
     return True
 
 
-def _create(stage: Stage, objects: int, progress: Log) -> Row:
+def _create(stage: MeasuredComponents, objects: int, progress: Log) -> Row:
     with Window(stage) as window:
         began = time.monotonic()
         stage.post(objects)
@@ -111,7 +111,7 @@ def _create(stage: Stage, objects: int, progress: Log) -> Row:
     return _annotated(window, row, progress)
 
 
-def _settle(stage: Stage, progress: Log) -> None:
+def _settle(stage: MeasuredComponents, progress: Log) -> None:
     """Wait until the writes that follow the creation have stopped."""
     began = written_at = time.monotonic()
     first = last = read(stage, stage.operator).writes
@@ -127,7 +127,7 @@ def _settle(stage: Stage, progress: Log) -> None:
     progress(f"writes stopped after another {written_at - began:.0f} s: {dict(last - first)}")
 
 
-def _rest(stages: Sequence[Stage], rest_seconds: float, progress: Log) -> Iterator[Row]:
+def _rest(stages: Sequence[MeasuredComponents], rest_seconds: float, progress: Log) -> Iterator[Row]:
     progress(f"{rest_seconds:g} s at rest; operator process IDs: {[stage.operator.process.pid for stage in stages]}")
     with ExitStack() as observing:
         windows = [observing.enter_context(Window(stage)) for stage in stages]
@@ -136,7 +136,7 @@ def _rest(stages: Sequence[Stage], rest_seconds: float, progress: Log) -> Iterat
         yield _annotated(window, window.row("rest", not_ready_objects=stage.not_ready), progress)
 
 
-def _react(stage: Stage, progress: Log) -> Row:
+def _react(stage: MeasuredComponents, progress: Log) -> Row:
     """Raise the load of each object fivefold in turn, at a random offset from scrapes and ticks."""
     chosen = [agent for agent in stage.agents if agent.interval_seconds == FAST_INTERVAL_SECONDS]
     raised: dict[str, float] = {}

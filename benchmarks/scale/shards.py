@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from benchmarks.scale.fleet import INTERVAL_SECONDS
-from benchmarks.scale.stage import Operator, Stage
+from benchmarks.scale.stage import MeasuredComponents, Operator
 from benchmarks.scale.window import Row, Window
 from harness.process import wait_until
 
@@ -20,7 +20,7 @@ POLL_SECONDS = 2.0
 _HELD = re.compile(r'^agentscaler_\w+\{shard="\d+"\} 1', re.MULTILINE)
 
 
-def measure_shards(stage: Stage, rest_seconds: float) -> Iterator[Row]:
+def measure_shards(stage: MeasuredComponents, rest_seconds: float) -> Iterator[Row]:
     """Replace the operator with two. Yield a row for each at rest, and one for the survivor."""
     stage.operator.process.stop()
     survivor, victim = both = [stage.start_operator(shards=2) for _ in range(2)]
@@ -46,7 +46,7 @@ def measure_shards(stage: Stage, rest_seconds: float) -> Iterator[Row]:
 class _Gaps:
     """Polls the decisions of the last object of each namespace. The objects of a namespace are due together."""
 
-    def __init__(self, stage: Stage, operator: Operator) -> None:
+    def __init__(self, stage: MeasuredComponents, operator: Operator) -> None:
         self._stage, self._operator = stage, operator
         self._names = {agent.namespace: agent.name for agent in stage.agents}
         self._decided_at: dict[str, float] = {}

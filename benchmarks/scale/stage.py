@@ -49,7 +49,7 @@ class Operator:
     url: str
 
 
-class Stage:
+class MeasuredComponents:
     """A context manager that runs all components, without any objects yet.
 
     Attributes:

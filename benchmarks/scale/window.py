@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Self
 
 from benchmarks.scale.gauges import cpu_seconds, machine_seconds, read, rss_bytes, seen_requests
-from benchmarks.scale.stage import Operator, Stage
+from benchmarks.scale.stage import MeasuredComponents, Operator
 
 SAMPLE_SECONDS = 0.5
 MEBIBYTE = 2**20
@@ -67,7 +67,7 @@ class Window:
         lists: The LIST requests by resource, after the window has ended.
     """
 
-    def __init__(self, stage: Stage, operator: Operator | None = None) -> None:
+    def __init__(self, stage: MeasuredComponents, operator: Operator | None = None) -> None:
         self._operator = operator or stage.operator
         self._stage = stage
         self._rss_bytes = 0

@@ -19,7 +19,7 @@ from harness import tools
 from harness.cluster import ControlPlane
 from harness.process import REQUEST_SECONDS
 from tests.support.process.service import NAMESPACE, Json, Service, reference, template
-from tests.support.process.stage import Stage
+from tests.support.process.stage import RunningOperator
 
 PAGE = Path(__file__).parents[2] / "docs" / "how-to" / "gitops.md"
 HEALTHY, WAITING, FAILED = ("Healthy", "Current"), ("Progressing", "InProgress"), ("Degraded", "Failed")
@@ -56,7 +56,7 @@ def assess(objects: list[Json]) -> list[Verdict]:
     return [Verdict(**each) for each in json.loads(output)]
 
 
-def versions_after(stage: Stage, first: Json) -> list[Json]:
+def versions_after(stage: RunningOperator, first: Json) -> list[Json]:
     """Return every version of an object after `first`, up to the current one."""
     name, cluster = first["metadata"]["name"], stage.cluster
     last = cluster.get(AGENT_DEPLOYMENTS.path(NAMESPACE, name))["metadata"]["resourceVersion"]
@@ -81,7 +81,7 @@ def versions_after(stage: Stage, first: Json) -> list[Json]:
     return found
 
 
-def create(stage: Stage, name: str, **spec: Any) -> tuple[Service, Json]:
+def create(stage: RunningOperator, name: str, **spec: Any) -> tuple[Service, Json]:
     response = stage.cluster.request("POST", AGENT_DEPLOYMENTS.path(NAMESPACE), stage.manifest(name, **spec))
     response.raise_for_status()
     return Service(stage, name, name), response.json()
@@ -98,14 +98,14 @@ def reconciling(body: Json) -> str:
 
 
 @pytest.fixture(scope="module")
-def stage() -> Iterator[Stage]:
+def stage() -> Iterator[RunningOperator]:
     with ControlPlane() as cluster:
         cluster.install_crds()
-        with closing(Stage(cluster)) as started:
+        with closing(RunningOperator(cluster)) as started:
             yield started
 
 
-def test_health_through_the_life_of_a_service(stage: Stage) -> None:
+def test_health_through_the_life_of_a_service(stage: RunningOperator) -> None:
     service, new = create(stage, "synced", tuning={"intervalSeconds": 5, "replicas": {"min": 1, "max": 3}})
     until_stable(service, 1)
     unseen, *starting = assess([new, *versions_after(stage, new)])
@@ -140,14 +140,14 @@ def test_health_through_the_life_of_a_service(stage: Stage) -> None:
     assert assess([service.body])[0].both == HEALTHY
 
 
-def test_stalled_service_fails_with_the_operators_message(stage: Stage) -> None:
+def test_stalled_service_fails_with_the_operators_message(stage: RunningOperator) -> None:
     service, _ = create(stage, "stalled", scaleTargetRef=reference("absent"))
     stalled = service.until_condition("Stalled", "True", "TargetNotFound")
     (verdict,) = assess([service.body])
     assert (verdict.both, verdict.kstatus, verdict.message) == (FAILED, "Failed", stalled["message"])
 
 
-def test_service_without_metrics_is_waited_for(stage: Stage) -> None:
+def test_service_without_metrics_is_waited_for(stage: RunningOperator) -> None:
     service, _ = create(stage, "unscraped", template=template(real=False))
     service.until_pods(1)
     service.until_condition("Ready", "False", "SignalsEmpty")

@@ -63,7 +63,7 @@ def error(status: int, kind: str, headers: dict[str, str] | None = None) -> Resp
 
 
 @dataclass
-class Stage:
+class AnthropicCalls:
     gate: EgressGate
     provider: Provider
     session: ClientSession
@@ -93,31 +93,31 @@ class Stage:
 
 
 @pytest.fixture
-async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[Stage]:
+async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[AnthropicCalls]:
     gate = EgressGate(tmp_path, provider.port, *getattr(request, "param", ()))
     gate.process.start()
     try:
         async with ClientSession() as session:
             await until(session, f"{gate.admin_url}/livez", 200)
-            yield Stage(gate, provider, session)
+            yield AnthropicCalls(gate, provider, session)
     finally:
         gate.process.stop()
 
 
-async def test_an_error_as_the_first_event_is_a_failure(stage: Stage) -> None:
+async def test_an_error_as_the_first_event_is_a_failure(stage: AnthropicCalls) -> None:
     """The SDK retries neither error. The proxy retries the overload, because that call was not processed."""
     stage.provider.answers = [error(200, "overloaded_error"), message, error(200, "api_error")]
     assert await stage.client("anthropic", "stream", "stream") == ["large", "APIStatusError"]
     assert await stage.counts("calls", "outcome", "success", "5xx") == [1, 2]
 
 
-async def test_cached_tokens_are_counted_once(stage: Stage) -> None:
+async def test_cached_tokens_are_counted_once(stage: AnthropicCalls) -> None:
     stage.provider.answers = [message] * 3
     assert await stage.client("anthropic", "create", "stream", "count") == ["large", "large", "500"]
     assert await stage.counts("tokens", "direction", "in", "out") == [2 * 30_004, 2 * 7]
 
 
-async def test_an_overload_that_outlasts_the_sdks_retries_is_retried_as_it_asks(stage: Stage) -> None:
+async def test_an_overload_that_outlasts_the_sdks_retries_is_retried_as_it_asks(stage: AnthropicCalls) -> None:
     times = []
 
     async def respond(request: web.Request) -> web.StreamResponse:
@@ -130,13 +130,13 @@ async def test_an_overload_that_outlasts_the_sdks_retries_is_retried_as_it_asks(
     assert min(later - earlier for earlier, later in itertools.pairwise(times)) >= 3
 
 
-async def test_a_client_without_a_fallback_survives_an_overload_of_25_seconds(stage: Stage) -> None:
+async def test_a_client_without_a_fallback_survives_an_overload_of_25_seconds(stage: AnthropicCalls) -> None:
     """The proxy sees the same calls as from a client with a fallback, so a faster first fallback would fail this."""
     stage.provider.answers = [for_seconds(25, error(529, "overloaded_error"), then=message)] * 100
     assert await stage.client("anthropic", "create") == ["large"]
 
 
-async def test_authentication_errors_are_not_retried_and_open_no_breaker(stage: Stage) -> None:
+async def test_authentication_errors_are_not_retried_and_open_no_breaker(stage: AnthropicCalls) -> None:
     calls = 12
     stage.provider.answers = [error(401, "authentication_error")] * 100
     assert await stage.client("anthropic", *["create"] * calls) == ["AuthenticationError"] * calls
@@ -150,14 +150,14 @@ def large_is_down(status: int, kind: str) -> list[Responder]:
     return [respond] * 1000
 
 
-async def test_litellm_falls_back_and_is_not_held_once_the_fallback_has_worked(stage: Stage) -> None:
+async def test_litellm_falls_back_and_is_not_held_once_the_fallback_has_worked(stage: AnthropicCalls) -> None:
     stage.provider.answers = large_is_down(529, "overloaded_error")
     assert await stage.client("litellm", 2) == ["small", "small"]
     models = stage.models()
     assert models[models.index("small") + 1 :] == ["large"] * ATTEMPTS + ["small"]
 
 
-async def test_litellm_falls_back_at_once_if_its_first_model_limits_the_hold(stage: Stage) -> None:
+async def test_litellm_falls_back_at_once_if_its_first_model_limits_the_hold(stage: AnthropicCalls) -> None:
     """Without the header, a plain 503 looks like an outage of the provider."""
     stage.provider.answers = large_is_down(503, "api_error")
     assert await stage.client("litellm", 1, 0) == ["small"]
@@ -165,7 +165,7 @@ async def test_litellm_falls_back_at_once_if_its_first_model_limits_the_hold(sta
 
 
 @pytest.mark.parametrize("max_hold", ["", "0"], ids=["default", "limited_hold"])
-async def test_litellm_survives_an_outage_of_both_models(stage: Stage, max_hold: str) -> None:
+async def test_litellm_survives_an_outage_of_both_models(stage: AnthropicCalls, max_hold: str) -> None:
     """The outage outlasts LiteLLM's own attempts on both models."""
     stage.provider.answers = [*[error(529, "overloaded_error")] * (2 * ATTEMPTS + 1), message]
     assert await stage.client("litellm", 1, max_hold) in (["large"], ["small"])
@@ -175,7 +175,9 @@ async def test_litellm_survives_an_outage_of_both_models(stage: Stage, max_hold:
 @pytest.mark.parametrize(
     "scenario", [("anthropic", "create", "create"), ("anthropic", "stream", "stream"), ("litellm", 2)]
 )
-async def test_the_cache_stores_the_answer_and_lets_a_retry_through(stage: Stage, scenario: tuple[object, ...]) -> None:
+async def test_the_cache_stores_the_answer_and_lets_a_retry_through(
+    stage: AnthropicCalls, scenario: tuple[object, ...]
+) -> None:
     stage.provider.answers = [message] * 2
     assert await stage.client(*scenario) == stage.models() == ["large"] * 2
     found = await metrics(stage.session, stage.gate)
@@ -183,7 +185,7 @@ async def test_the_cache_stores_the_answer_and_lets_a_retry_through(stage: Stage
     assert skipped == {'agent_cache_skipped_total{reason="retry"}': 1}
 
 
-async def test_litellm_falls_back_from_a_rate_limit_and_is_then_not_held(stage: Stage) -> None:
+async def test_litellm_falls_back_from_a_rate_limit_and_is_then_not_held(stage: AnthropicCalls) -> None:
     stage.provider.answers = large_is_down(429, "rate_limit_error")
     assert await stage.client("litellm", 1) == ["small"]
     stage.provider.seen.clear()

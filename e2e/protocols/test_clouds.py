@@ -17,7 +17,7 @@ from aiohttp import ClientSession, web
 from e2e.protocols.stacks import HERE, python_command
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.egress import EgressGate, Provider, Responder, provider, status
-from tests.support.gate.egress_stage import Stage
+from tests.support.gate.egress_stage import EgressCalls
 from tests.support.gate.stage import metric, until
 
 __all__ = ["provider"]
@@ -28,7 +28,7 @@ USAGE = {"usage": {"inputTokens": 3, "cacheReadInputTokens": 10, "outputTokens":
 
 
 @pytest.fixture
-async def stage(tmp_path: Path, provider: Provider) -> AsyncIterator[Stage]:
+async def stage(tmp_path: Path, provider: Provider) -> AsyncIterator[EgressCalls]:
     (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "providers": {"maxConcurrentCalls": 2}}))
     names = (f"--provider={name}=http://127.0.0.1:{provider.port}" for name in ("google", BEDROCK))
     gate = EgressGate(tmp_path, provider.port, *names)
@@ -36,13 +36,13 @@ async def stage(tmp_path: Path, provider: Provider) -> AsyncIterator[Stage]:
     try:
         async with ClientSession() as session:
             await until(session, f"{gate.admin_url}/livez", 200)
-            yield Stage(gate, provider, session)
+            yield EgressCalls(gate, provider, session)
     finally:
         gate.process.kill()
     assert "Traceback" not in (tmp_path / "gate.log").read_text()
 
 
-async def client(stage: Stage, scenario: str, *arguments: str) -> str:
+async def client(stage: EgressCalls, scenario: str, *arguments: str) -> str:
     keys = (
         "GEMINI_API_KEY",
         "OPENAI_API_KEY",
@@ -86,7 +86,7 @@ def aws_event(kind: str, payload: object) -> bytes:
     return message + zlib.crc32(message).to_bytes(4)
 
 
-async def test_gemini_outlasts_a_rate_limit_without_a_retry_of_its_own(stage: Stage) -> None:
+async def test_gemini_outlasts_a_rate_limit_without_a_retry_of_its_own(stage: EgressCalls) -> None:
     limit = {"code": 429, "status": "RESOURCE_EXHAUSTED"}
     stage.provider.answers = [
         reply({"error": {**limit, "details": [{"retryDelay": "3s"}]}}, 429),
@@ -96,12 +96,12 @@ async def test_gemini_outlasts_a_rate_limit_without_a_retry_of_its_own(stage: St
     assert await client(stage, "gemini") == "ok"
 
 
-async def test_gemini_learns_of_depleted_credit_at_once(stage: Stage) -> None:
+async def test_gemini_learns_of_depleted_credit_at_once(stage: EgressCalls) -> None:
     stage.provider.answers = [reply({"error": {"code": 429, "message": "Your prepayment credits are depleted."}}, 429)]
     assert (await client(stage, "gemini"), len(stage.provider.seen)) == ("429", 1)
 
 
-async def test_bedrock_calls_with_a_bearer_token_are_held_and_counted(stage: Stage) -> None:
+async def test_bedrock_calls_with_a_bearer_token_are_held_and_counted(stage: EgressCalls) -> None:
     async def stream(_: web.Request) -> web.StreamResponse:
         events = aws_event("contentBlockDelta", {"contentBlockIndex": 0, "delta": {"text": "two"}})
         events += aws_event("messageStop", {"stopReason": "end_turn"}) + aws_event("metadata", USAGE)
@@ -123,7 +123,7 @@ async def test_bedrock_calls_with_a_bearer_token_are_held_and_counted(stage: Sta
         await metric(stage.session, stage.gate, name, tokens)
 
 
-async def test_responses_socket_counts_only_while_it_works(stage: Stage) -> None:
+async def test_responses_socket_counts_only_while_it_works(stage: EgressCalls) -> None:
     async def respond(request: web.Request) -> web.StreamResponse:
         socket = web.WebSocketResponse()
         await socket.prepare(request)
@@ -144,6 +144,6 @@ async def test_responses_socket_counts_only_while_it_works(stage: Stage) -> None
     await metric(stage.session, stage.gate, "agent_background_work", 0)
 
 
-async def test_refused_handshake_reaches_the_client_before_its_timeout(stage: Stage) -> None:
+async def test_refused_handshake_reaches_the_client_before_its_timeout(stage: EgressCalls) -> None:
     stage.provider.answers = [status(503)] * 100
     assert await client(stage, "sockets", "1") == "503"

@@ -25,7 +25,7 @@ from harness.victoria_metrics import VictoriaMetrics
 from tests.support.chart.helm import CHART
 from tests.support.signals.brokers import brokers, wrong_cases
 from tests.support.signals.proxies import in_front_of
-from tests.support.signals.stage import DURATION_RATES, NOW, Stage, collector, pod_name, request, server
+from tests.support.signals.stage import DURATION_RATES, NOW, StagedSeries, collector, pod_name, request, server
 
 OLDEST, NEWEST, VICTORIA = "prometheus-old", "prometheus", "victoria-metrics"
 PAST = 900
@@ -45,7 +45,7 @@ def metrics_of(preset: Metrics | CohortMetrics) -> Iterator[Metric]:
 
 def agents() -> str:
     """Give two pods of each preset all its metrics. The other spellings and native histograms have no series."""
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = 15
     for name, preset in PRESETS.items():
         for number in (0, 1):
@@ -61,7 +61,7 @@ def agents() -> str:
     return "\n".join({re.sub(r" \S+( \S+)$", r"\1", line): line for line in stage.text.splitlines()}.values()) + "\n"
 
 
-def add(stage: Stage, name: str, kind: MetricKind, labels: dict[str, str], value: float) -> None:
+def add(stage: StagedSeries, name: str, kind: MetricKind, labels: dict[str, str], value: float) -> None:
     if kind is MetricKind.HISTOGRAM:
         stage.histogram(name.removesuffix("_bucket"), value, DURATION_RATES, 12.0, labels, first=PAST)
     else:

@@ -122,7 +122,7 @@ def test_dashboard_is_up_to_date() -> None:
     assert max(x for x, _ in taken) < dashboard.COLUMNS
 
 
-class Stage(NamedTuple):
+class MonitoredOperator(NamedTuple):
     """An operator with the chart's RBAC and configuration, real agents, and a Prometheus that scrapes both."""
 
     cluster: ControlPlane
@@ -191,7 +191,7 @@ def manifests() -> list[Json]:
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Stage]:
+def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> Iterator[MonitoredOperator]:
     directory = tmp_path_factory.mktemp("monitored")
     with ExitStack() as stack:
         cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": NAMESPACE}})
@@ -246,7 +246,7 @@ def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> It
         )
         stack.callback(operator.stop)
         operator.start()
-        staged = Stage(cluster, prometheus, operator)
+        staged = MonitoredOperator(cluster, prometheus, operator)
         cluster.apply(manifests())
         staged.until(lambda: fleet.endpoints(NAMESPACE, "researcher"), "an agent")
         stack.enter_context(Load(fleet.url, NAMESPACE, "researcher", rate_per_second=3, max_duration_seconds=3600))
@@ -264,7 +264,9 @@ def slug(text: str) -> str:
 
 
 @pytest.mark.parametrize(("title", "promql"), queries(collapsed=False), ids=slug)
-def test_every_dashboard_query_returns_data_with_default_values(stage: Stage, title: str, promql: str) -> None:
+def test_every_dashboard_query_returns_data_with_default_values(
+    stage: MonitoredOperator, title: str, promql: str
+) -> None:
     def has_data() -> bool:
         found = stage.values(promql)
         return bool(found) and all(map(math.isfinite, found))
@@ -273,32 +275,32 @@ def test_every_dashboard_query_returns_data_with_default_values(stage: Stage, ti
 
 
 @pytest.mark.parametrize(("title", "promql"), queries(collapsed=True), ids=slug)
-def test_the_collapsed_row_needs_object_metrics(stage: Stage, title: str, promql: str) -> None:
+def test_the_collapsed_row_needs_object_metrics(stage: MonitoredOperator, title: str, promql: str) -> None:
     stage.until(lambda: stage.values(promql, DETAILED), f"data for {title}: {promql}")
     assert stage.values(promql) == []
 
 
-def test_dashboard_variables_offer_the_service(stage: Stage) -> None:
+def test_dashboard_variables_offer_the_service(stage: MonitoredOperator) -> None:
     variables = [each for each in dashboard.render()["templating"]["list"] if each["type"] == "query"]
     expected = {"namespace": {NAMESPACE, DETAILED}, "name": {"researcher"}, "job": {JOB}}
     stage.until(lambda: {each["name"]: stage.options(each) for each in variables} == expected, f"options {expected}")
 
 
-def test_the_dashboard_shows_one_reason_of_the_last_change(stage: Stage) -> None:
+def test_the_dashboard_shows_one_reason_of_the_last_change(stage: MonitoredOperator) -> None:
     promql = dict(queries(collapsed=False))["Reason of the last change"]
     stage.until(lambda: stage.query(promql), "a change")
     (shown,) = stage.query(promql)
     assert shown["metric"]["reason"] in set(Reason)
 
 
-def test_the_recording_rules_record(stage: Stage) -> None:
+def test_the_recording_rules_record(stage: MonitoredOperator) -> None:
     groups = yaml.safe_load(RULES.read_text())["groups"]
     recorded = [rule["record"] for group in groups for rule in group["rules"] if "record" in rule]
     for name in recorded:
         stage.until(lambda name=name: stage.values(name), name)  # type: ignore[misc]  # as above
 
 
-def test_no_alert_fires_on_a_healthy_operator(stage: Stage) -> None:
+def test_no_alert_fires_on_a_healthy_operator(stage: MonitoredOperator) -> None:
     stage.until(lambda: stage.values("agentscaler:tick_duration_seconds:p99"), "rules that were evaluated")
     firing = stage.prometheus.query('ALERTS{alertstate="firing"}')
     assert [each["metric"]["alertname"] for each in firing] == []
@@ -313,13 +315,13 @@ def test_no_alert_fires_on_a_healthy_operator(stage: Stage) -> None:
     stage.until(lambda: not unhealthy(), "the evaluation of all groups of rules")
 
 
-def test_chart_permissions_were_sufficient(stage: Stage) -> None:
+def test_chart_permissions_were_sufficient(stage: MonitoredOperator) -> None:
     path = AGENT_DEPLOYMENTS.path(NAMESPACE, "researcher")
     stage.until(lambda: stage.cluster.get(path).get("status", {}).get("settings"), "settings in status")
     assert stage.values('agentscaler_kube_request_failures_total{error="Forbidden"}') == [0]
     stage.until(lambda: stage.values("agentscaler_leader") == [1], "the Lease")
 
 
-def test_client_library_internals_are_not_scraped(stage: Stage) -> None:
+def test_client_library_internals_are_not_scraped(stage: MonitoredOperator) -> None:
     stage.until(lambda: stage.values("agentscaler_tick_duration_seconds_count"), "a tick")
     assert stage.values('{__name__=~"(agentscaler|process|python)_.+_created"}') == []

@@ -16,7 +16,7 @@ from agentscaler_cli.commands import app
 from agentscaler_cli.subcommands.simulation import backtest_history, backtest_run
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
-from tests.support.signals.stage import NOW, STEP_SECONDS, Stage
+from tests.support.signals.stage import NOW, STEP_SECONDS, StagedSeries
 
 pytestmark = pytest.mark.xdist_group("simulate")
 
@@ -35,7 +35,7 @@ def server(cluster: ControlPlane) -> Iterator[Prometheus]:
     cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}).raise_for_status()
     create(cluster, "researcher", replicas={"min": 2, "max": 30})
     create(cluster, "unseen")
-    stage = Stage()
+    stage = StagedSeries()
     for pod in PODS:
         for first, last in ((3 * HOUR, GAP[1]), (GAP[0], 0.0)):
             stage.agent(pod, NAMESPACE, rate=2 / 3, in_flight=7.0, errors=0.0, first=first, last=last)

@@ -11,14 +11,14 @@ from aiohttp import web
 
 from agentscaler_gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
 from agentscaler_gate.protocols.socket_activity import IDLE_SECONDS
-from tests.support.gate.peers_stage import READY, Pod, Stage, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import READY, PeerGates, Pod, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 POD_IP, CLIENT = "127.0.0.2", "203.0.113.7"
 
 
-async def start(stage: Stage, names: str, hosts: list[str], proxies: str = "") -> list[Pod]:
+async def start(stage: PeerGates, names: str, hosts: list[str], proxies: str = "") -> list[Pod]:
     async def address(request: web.Request) -> web.Response:
         return web.Response(text=request.get_extra_info("sockname")[0])
 
@@ -33,7 +33,7 @@ async def start(stage: Stage, names: str, hosts: list[str], proxies: str = "") -
 
 
 @pytest.mark.parametrize("hosts", [[POD_IP, "127.0.0.1"], [POD_IP], ["127.0.0.1"]])
-async def test_loopback_is_only_for_an_agent_that_listens_nowhere_else(stage: Stage, hosts: list[str]) -> None:
+async def test_loopback_is_only_for_an_agent_that_listens_nowhere_else(stage: PeerGates, hosts: list[str]) -> None:
     [pod] = await start(stage, "a", hosts)
     assert (await pod.request("/address")).text == hosts[0]
 
@@ -47,7 +47,7 @@ async def test_loopback_is_only_for_an_agent_that_listens_nowhere_else(stage: St
         (f"{CLIENT},{POD_IP}", (f"{CLIENT}, 127.0.0.1", "http")),
     ],
 )
-async def test_only_a_trusted_proxy_names_the_client_also_through_a_peer(stage: Stage, proxies: str, seen) -> None:
+async def test_only_a_trusted_proxy_names_the_client_also_through_a_peer(stage: PeerGates, proxies: str, seen) -> None:
     pods = await start(stage, "ab", [POD_IP], proxies)
     for pod in pods:
         if pod is not pods[0]:
@@ -60,7 +60,7 @@ async def test_only_a_trusted_proxy_names_the_client_also_through_a_peer(stage: 
         assert ("X-Forwarded-Host" in headers) == ("https" in seen)
 
 
-async def test_each_request_has_its_own_connection_which_leaves_no_port_in_use(stage: Stage) -> None:
+async def test_each_request_has_its_own_connection_which_leaves_no_port_in_use(stage: PeerGates) -> None:
     [pod] = await start(stage, "a", [POD_IP])
     for number in range(40):
         await pod.request("/who", json={} if number % 2 else None)
@@ -69,7 +69,7 @@ async def test_each_request_has_its_own_connection_which_leaves_no_port_in_use(s
     assert len(left) < 10, "only the checks that the agent listens may remain"
 
 
-async def test_all_tabs_reconnect_to_a_new_pod(stage: Stage) -> None:
+async def test_all_tabs_reconnect_to_a_new_pod(stage: PeerGates) -> None:
     [pod] = await stage.group("a", "--workers=8")
     pod.agent.tab = pod.agent.chat
     tabs = await asyncio.gather(*(stage.client.ws_connect(f"{pod.url}/tab") for _ in range(200)))
@@ -77,7 +77,7 @@ async def test_all_tabs_reconnect_to_a_new_pod(stage: Stage) -> None:
     await asyncio.gather(*(each.close() for each in tabs))
 
 
-async def test_tabs_whose_login_gets_no_reply_connect_until_their_path_replies_late(stage: Stage) -> None:
+async def test_tabs_whose_login_gets_no_reply_connect_until_their_path_replies_late(stage: PeerGates) -> None:
     async def tab(request: web.Request) -> web.StreamResponse:
         socket = web.WebSocketResponse()
         await socket.prepare(request)

@@ -24,7 +24,7 @@ from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support import ROOT
 from tests.support.forked import ForkedProcess
 from tests.support.gate.egress import EgressGate, Provider, Responder, provider, status, until_metrics
-from tests.support.gate.egress_stage import Stage, body
+from tests.support.gate.egress_stage import EgressCalls, body
 from tests.support.gate.memory import peak_resident_bytes
 from tests.support.gate.stage import eventually, metric, metrics, until
 
@@ -57,14 +57,14 @@ async def skipped(stage):
 
 
 @pytest.fixture
-async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[Stage]:
+async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[EgressCalls]:
     """A gate with a cache. A test's parameter holds further arguments."""
     gate = EgressGate(tmp_path, provider.port, "--cache", *getattr(request, "param", ()))
     gate.process.start()
     try:
         async with ClientSession(connector=TCPConnector(limit=0)) as session:
             await until(session, f"{gate.admin_url}/livez", 200)
-            yield Stage(gate, provider, session)
+            yield EgressCalls(gate, provider, session)
     finally:
         provider.go_on.set()
         gate.process.stop()
@@ -75,21 +75,21 @@ async def stored_bytes(stage):
     return (await metrics(stage.session, stage.gate))["agent_cache_bytes"]
 
 
-async def post(stage: Stage, headers: dict[str, str] | None = None, **fields: Any) -> ClientResponse:
+async def post(stage: EgressCalls, headers: dict[str, str] | None = None, **fields: Any) -> ClientResponse:
     """Ask for embeddings if there is an input, and else for a chat completion."""
     path, more = ("embeddings", {}) if "input" in fields else ("chat/completions", {"temperature": 0})
     url = f"{stage.gate.egress_url}/openai/v1/{path}"
     return await stage.session.post(url, json={"model": "a", **more, **fields}, headers=headers)
 
 
-async def result(stage: Stage, headers: dict[str, str] | None = None, **fields: Any) -> str | None:
+async def result(stage: EgressCalls, headers: dict[str, str] | None = None, **fields: Any) -> str | None:
     """Make a call, and return the cache's response header."""
     async with await post(stage, headers, **fields) as response:
         await response.read()
         return response.headers.get(RESULT_HEADER)
 
 
-async def tune(stage: Stage, generation: int, **cache: int) -> None:
+async def tune(stage: EgressCalls, generation: int, **cache: int) -> None:
     (stage.gate.directory / "tuning.json").write_text(json.dumps({"generation": generation, "cache": cache}))
     await metric(stage.session, stage.gate, "agent_tuning_applied_generation", generation)
 
@@ -124,7 +124,7 @@ def after(provider, respond):
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_openai_sdk(stage: Stage) -> None:
+async def test_openai_sdk(stage: EgressCalls) -> None:
     """The provider never ends its streams, so each is stored when the SDK disconnects after the last event.
 
     The client repeats each call at once, so a generated answer is served only when asking again has proved futile.
@@ -162,7 +162,7 @@ async def test_openai_sdk(stage: Stage) -> None:
     assert found['agent_provider_tokens_total{direction="in",provider="openai"}'] == 2 * (settled + times) * 80 + 4
 
 
-async def test_hit_replays_the_response_without_the_headers_of_the_moment(stage: Stage) -> None:
+async def test_hit_replays_the_response_without_the_headers_of_the_moment(stage: EgressCalls) -> None:
     async def respond(_: web.Request) -> web.StreamResponse:
         headers = {"x-request-id": "1", "Set-Cookie": "a=b", "x-ratelimit-remaining-tokens": "5"}
         return web.json_response({"embedding": [1], "text": "é" * 100_000}, headers=headers)
@@ -179,7 +179,7 @@ async def test_hit_replays_the_response_without_the_headers_of_the_moment(stage:
     assert {name.lower() for name in hit.headers} == kept
 
 
-async def test_credentials_share_nothing(stage: Stage) -> None:
+async def test_credentials_share_nothing(stage: EgressCalls) -> None:
     one, other = {"Authorization": "Bearer one"}, {"Authorization": "Bearer other"}
     stage.provider.answers = [after(stage.provider, vector())] * 2
     calls = [asyncio.create_task(result(stage, each, input="a")) for each in (one, other)]
@@ -189,7 +189,7 @@ async def test_credentials_share_nothing(stage: Stage) -> None:
     assert [await result(stage, each, input="a") for each in (one, other, None)] == ["hit", "hit", "miss"]
 
 
-async def test_no_cache_refreshes_the_entry_and_no_store_bypasses_it(stage: Stage) -> None:
+async def test_no_cache_refreshes_the_entry_and_no_store_bypasses_it(stage: EgressCalls) -> None:
     stage.provider.answers = [vector(number) for number in range(3)]
     directives = ("", "no-cache", "no-store", "max-age=600")
     results = [await result(stage, {"Cache-Control": each}, input="a") for each in directives]
@@ -263,13 +263,13 @@ async def test_a_retry_reaches_the_provider_and_a_later_run_gets_a_hit(stage):
 
 
 @pytest.mark.parametrize("stage", [("--cache-calls=all",)], indirect=True)
-async def test_all_calls_can_be_cached(stage: Stage) -> None:
+async def test_all_calls_can_be_cached(stage: EgressCalls) -> None:
     stage.provider.answers = [answer("a")] * SETTLED_ANSWERS
     results = [await result(stage, temperature=1, tools=[{"type": "function"}]) for _ in range(SETTLED_ANSWERS + 1)]
     assert results == [*["miss"] * SETTLED_ANSWERS, "hit"]
 
 
-async def test_failed_and_incomplete_responses_are_not_stored(stage: Stage) -> None:
+async def test_failed_and_incomplete_responses_are_not_stored(stage: EgressCalls) -> None:
     async def private(_: web.Request) -> web.StreamResponse:
         return web.json_response({}, headers={"Cache-Control": "no-store"})
 
@@ -281,13 +281,13 @@ async def test_failed_and_incomplete_responses_are_not_stored(stage: Stage) -> N
     assert (await skipped(stage), await stored_bytes(stage)) == ({"unfinished": 6, "directive": 1, "empty": 1}, 0)
 
 
-async def test_the_gates_own_error_reaches_the_client(stage: Stage) -> None:
+async def test_the_gates_own_error_reaches_the_client(stage: EgressCalls) -> None:
     await stage.provider.stop()
     async with await post(stage, {"X-Agentscaler-Max-Hold": "0"}) as response:
         assert (response.status, (await response.json())["error"]["type"]) == (502, "agentscaler_gate")
 
 
-async def test_identical_streams_share_one_request_even_if_the_first_client_leaves(stage: Stage) -> None:
+async def test_identical_streams_share_one_request_even_if_the_first_client_leaves(stage: EgressCalls) -> None:
     stage.provider.answers = [paused_stream(stage.provider)]
     first, *others = [await post(stage) for _ in range(5)]
     for each in (first, *others):
@@ -300,7 +300,7 @@ async def test_identical_streams_share_one_request_even_if_the_first_client_leav
     await metric(stage.session, stage.gate, SAVED.format("in"), 4 * 3)
 
 
-async def test_the_request_ends_when_its_last_client_leaves(stage: Stage) -> None:
+async def test_the_request_ends_when_its_last_client_leaves(stage: EgressCalls) -> None:
     stage.provider.answers = [paused_stream(stage.provider)]
     for each in [await post(stage) for _ in range(2)]:
         each.close()
@@ -308,7 +308,7 @@ async def test_the_request_ends_when_its_last_client_leaves(stage: Stage) -> Non
     assert (await skipped(stage), await stored_bytes(stage)) == ({"unfinished": 1}, 0)
 
 
-async def test_the_first_line_of_an_abandoned_ndjson_stream_is_not_stored(stage: Stage) -> None:
+async def test_the_first_line_of_an_abandoned_ndjson_stream_is_not_stored(stage: EgressCalls) -> None:
     line = b'{"response":"Hel","done":false}\n'
 
     async def ollama(request: web.Request) -> web.StreamResponse:
@@ -326,7 +326,7 @@ async def test_the_first_line_of_an_abandoned_ndjson_stream_is_not_stored(stage:
     assert (await skipped(stage), await stored_bytes(stage)) == ({"unfinished": 1}, 0)
 
 
-async def test_a_retry_does_not_join_the_call_on_which_it_timed_out(stage: Stage) -> None:
+async def test_a_retry_does_not_join_the_call_on_which_it_timed_out(stage: EgressCalls) -> None:
     """Otherwise clients that retry in turn would keep a hung call alive forever."""
     stage.provider.answers = [stage.provider.waits]
     first = asyncio.create_task(result(stage))
@@ -340,7 +340,7 @@ async def test_a_retry_does_not_join_the_call_on_which_it_timed_out(stage: Stage
     assert await second == "hit"
 
 
-async def test_a_broken_stream_breaks_for_every_client(stage: Stage) -> None:
+async def test_a_broken_stream_breaks_for_every_client(stage: EgressCalls) -> None:
     stage.provider.answers = [paused_stream(stage.provider, rest=None)]
     responses = [await post(stage) for _ in range(2)]
     stage.provider.go_on.set()
@@ -350,7 +350,7 @@ async def test_a_broken_stream_breaks_for_every_client(stage: Stage) -> None:
     assert (await skipped(stage), await stored_bytes(stage)) == ({"unfinished": 1}, 0)
 
 
-async def test_a_failure_is_not_shared(stage: Stage) -> None:
+async def test_a_failure_is_not_shared(stage: EgressCalls) -> None:
     async def fail(_: web.Request) -> web.StreamResponse:
         await stage.provider.go_on.wait()
         return web.Response(status=500)
@@ -367,7 +367,7 @@ async def test_a_failure_is_not_shared(stage: Stage) -> None:
     assert sorted(await asyncio.gather(*calls)) == [200, 200, 500]
 
 
-async def test_a_shared_call_is_retried_after_its_first_client_has_left(stage: Stage) -> None:
+async def test_a_shared_call_is_retried_after_its_first_client_has_left(stage: EgressCalls) -> None:
     await stage.provider.stop()
     first = asyncio.create_task(post(stage))
     await metric(stage.session, stage.gate, MISSES, 1)
@@ -380,7 +380,7 @@ async def test_a_shared_call_is_retried_after_its_first_client_has_left(stage: S
     assert [json.loads(content) for _, content in stage.provider.seen] == [{"model": "a", "temperature": 0}]
 
 
-async def test_an_oversized_response_is_shared_but_not_stored(stage: Stage) -> None:
+async def test_an_oversized_response_is_shared_but_not_stored(stage: EgressCalls) -> None:
     rest = b"data: " + b"x" * (2 * MAX_RESPONSE_BYTES) + b"\n\n" + LAST
     stage.provider.answers = [paused_stream(stage.provider, rest)]
     responses = [await post(stage) for _ in range(3)]
@@ -389,7 +389,7 @@ async def test_an_oversized_response_is_shared_but_not_stored(stage: Stage) -> N
     assert (await skipped(stage), await stored_bytes(stage)) == ({"size": 1}, 0)
 
 
-async def test_tuning_sets_the_size_and_the_ttl(stage: Stage) -> None:
+async def test_tuning_sets_the_size_and_the_ttl(stage: EgressCalls) -> None:
     await tune(stage, 2, maxBytes=25_000)
     stage.provider.answers = [body(200, json.dumps({"embedding": "x" * 10_000}).encode())] * 10
     assert [await result(stage, input=seed) for seed in (1, 2, 1, 3, 1, 2)] == "miss miss hit miss hit miss".split()  # noqa: SIM905
@@ -406,7 +406,7 @@ async def test_tuning_sets_the_size_and_the_ttl(stage: Stage) -> None:
 @pytest.mark.parametrize("stage", [("--memory-limit=192",)], indirect=True)
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: Stage) -> None:
+async def test_the_cache_stays_within_its_share_of_the_memory_limit(stage: EgressCalls) -> None:
     """Responses of mixed sizes replace the content of the cache several times, which fragments the heap."""
     rng, size_bytes = random.Random(1), 48 * MIB
     await tune(stage, 2, maxBytes=2**30)

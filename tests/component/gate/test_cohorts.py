@@ -8,7 +8,7 @@ import pytest
 from agentscaler.core.model import cohort, open_calls
 from agentscaler_runtime import MeasurementSettings, cohorts
 from agentscaler_runtime.open_calls import WARM_UP_SECONDS
-from tests.support.gate.peers_stage import Stage, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import PeerGates, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
@@ -24,7 +24,7 @@ def test_the_runtime_and_the_core_agree_on_the_constants() -> None:
     assert MeasurementSettings().horizon_seconds == cohort.DEFAULT_HORIZON_SECONDS
 
 
-async def test_a_run_counts_only_in_the_pod_that_executes_it(stage: Stage) -> None:
+async def test_a_run_counts_only_in_the_pod_that_executes_it(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     assert [value for name, value in (await metrics(stage.client, a)).items() if "cohort" in name] == [0] * 74
     for pod in (a, b):
@@ -37,7 +37,7 @@ async def test_a_run_counts_only_in_the_pod_that_executes_it(stage: Stage) -> No
     assert (await a.value(RUNS), await a.value(SQUARES)) == (1, 0)  # still in flight at the horizon
 
 
-async def test_failed_and_abandoned_runs_have_the_speed_1(stage: Stage) -> None:
+async def test_failed_and_abandoned_runs_have_the_speed_1(stage: PeerGates) -> None:
     [pod] = stage.create("a")
     await stage.start([pod], [])
     await pod.tune(measurement={"horizonSeconds": 2})

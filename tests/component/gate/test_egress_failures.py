@@ -10,7 +10,7 @@ import pytest
 from aiohttp import web
 
 from tests.support.gate.egress import status, well
-from tests.support.gate.egress_stage import BREAKER, Stage, body, for_seconds, stage
+from tests.support.gate.egress_stage import BREAKER, EgressCalls, body, for_seconds, stage
 from tests.support.gate.stage import metric, metrics
 
 __all__ = ["stage"]  # fixtures
@@ -26,7 +26,7 @@ CHUNK = b'data: {"choices":[{"index":0,"delta":{"content":"hi"}}]}\n\ndata: [DON
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(stage: Stage) -> None:
+async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(stage: EgressCalls) -> None:
     stage.respond(a=status(504), b=status(504))
     assert await stage.sdk("await chat('a'), await chat('b', client.with_options(max_retries=0))") == "504 504"
     assert stage.sent() == {"a": 3, "b": 1}
@@ -35,13 +35,13 @@ async def test_a_call_that_always_gets_504_is_sent_as_often_as_the_sdk_sends_it(
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_six_seconds_of_502_fail_no_call_of_the_sdk(stage: Stage) -> None:
+async def test_six_seconds_of_502_fail_no_call_of_the_sdk(stage: EgressCalls) -> None:
     stage.respond(a=for_seconds(6, status(502)))
     assert await stage.sdk("await asyncio.gather(*(chat('a') for _ in range(8)))") == str([200] * 8)
     assert stage.sent()["a"] <= 3 * 8
 
 
-async def test_a_retry_after_a_502_waits_only_until_a_later_call_succeeds(stage: Stage) -> None:
+async def test_a_retry_after_a_502_waits_only_until_a_later_call_succeeds(stage: EgressCalls) -> None:
     stage.provider.answers = [status(502), well, well]
     assert await stage.call("a") == 502
     url = f"{stage.gate.egress_url}/openai/v1/chat/completions"
@@ -62,7 +62,7 @@ async def test_a_retry_after_a_502_waits_only_until_a_later_call_succeeds(stage:
     ],
 )
 async def test_call_is_retried_if_linkerd_reached_no_server(
-    stage: Stage, code: int, error: str, result: tuple[int, int]
+    stage: EgressCalls, code: int, error: str, result: tuple[int, int]
 ) -> None:
     async def linkerd(_: web.Request) -> web.StreamResponse:
         return web.Response(status=code, headers={"l5d-proxy-error": error})
@@ -72,7 +72,7 @@ async def test_call_is_retried_if_linkerd_reached_no_server(
 
 
 @pytest.mark.parametrize("code", [429, 503, 529])
-async def test_a_call_that_creates_something_is_sent_once(stage: Stage, code: int) -> None:
+async def test_a_call_that_creates_something_is_sent_once(stage: EgressCalls, code: int) -> None:
     stage.provider.answers = [status(code)] * 10
     url = f"{stage.gate.egress_url}/openai/v1/responses"
     async with stage.session.post(url, json={"model": "job", "input": "", "background": True}) as response:
@@ -80,13 +80,13 @@ async def test_a_call_that_creates_something_is_sent_once(stage: Stage, code: in
     assert stage.sent() == {"job": 1, "batch": 1}
 
 
-async def test_the_failed_calls_of_few_runs_do_not_open_the_breaker(stage: Stage) -> None:
+async def test_the_failed_calls_of_few_runs_do_not_open_the_breaker(stage: EgressCalls) -> None:
     stage.respond(a=status(500))
     assert await asyncio.gather(*(stage.call("a") for _ in range(16))) == [500] * 16
     assert ((await metrics(stage.session, stage.gate))[BREAKER], stage.sent()) == (0, {"a": 16})
 
 
-async def test_the_stream_of_a_session_gets_its_headers_before_its_first_event(stage: Stage) -> None:
+async def test_the_stream_of_a_session_gets_its_headers_before_its_first_event(stage: EgressCalls) -> None:
     async def session(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
@@ -98,7 +98,7 @@ async def test_the_stream_of_a_session_gets_its_headers_before_its_first_event(s
         stage.provider.go_on.set()  # withheld headers would have taken 5 s
 
 
-async def test_a_stream_is_not_withheld_while_the_model_reasons(stage: Stage) -> None:
+async def test_a_stream_is_not_withheld_while_the_model_reasons(stage: EgressCalls) -> None:
     async def reasons(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
@@ -111,7 +111,7 @@ async def test_a_stream_is_not_withheld_while_the_model_reasons(stage: Stage) ->
         stage.provider.go_on.set()  # withheld headers would have taken 5 s
 
 
-async def test_a_retry_that_succeeds_after_reasoning_shows_that_a_500_is_worth_retrying(stage: Stage) -> None:
+async def test_a_retry_that_succeeds_after_reasoning_shows_that_a_500_is_worth_retrying(stage: EgressCalls) -> None:
     async def reasons(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
@@ -131,7 +131,7 @@ async def test_a_retry_that_succeeds_after_reasoning_shows_that_a_500_is_worth_r
         assert response.status == 200
 
 
-async def test_only_the_top_level_of_a_call_can_start_a_job(stage: Stage) -> None:
+async def test_only_the_top_level_of_a_call_can_start_a_job(stage: EgressCalls) -> None:
     async def send(**members: object) -> int:
         stage.provider.answers = [status(503), well]
         async with stage.session.post(
@@ -145,7 +145,7 @@ async def test_only_the_top_level_of_a_call_can_start_a_job(stage: Stage) -> Non
     assert await send(conversation={"id": "conv_1"}) == 503
 
 
-async def test_a_call_whose_remote_tools_may_have_acted_is_not_repeated(stage: Stage) -> None:
+async def test_a_call_whose_remote_tools_may_have_acted_is_not_repeated(stage: EgressCalls) -> None:
     async def send(path: str, **members: object) -> int:
         stage.provider.answers = [status(529), well]
         async with stage.session.post(f"{stage.gate.egress_url}/{path}", json=PROMPT | members) as response:
@@ -158,7 +158,7 @@ async def test_a_call_whose_remote_tools_may_have_acted_is_not_repeated(stage: S
     assert await send("openai/v1beta/interactions", tools=[{"type": "mcp_server", "name": "mail"}]) == 529
 
 
-async def test_one_refused_call_does_not_open_the_breaker(stage: Stage) -> None:
+async def test_one_refused_call_does_not_open_the_breaker(stage: EgressCalls) -> None:
     stage.provider.answers = [status(503)] * 3
     (stage.gate.directory / "tuning.json").write_text('{"generation":2,"circuitBreaker":{"minimumNumberOfCalls":3}}')
     await metric(stage.session, stage.gate, "agent_tuning_applied_generation", 2)
@@ -166,7 +166,7 @@ async def test_one_refused_call_does_not_open_the_breaker(stage: Stage) -> None:
     assert ((await metrics(stage.session, stage.gate))[BREAKER], await stage.run()) == (0, 200)
 
 
-async def test_three_refused_calls_open_the_breaker_and_new_runs_wait(stage: Stage) -> None:
+async def test_three_refused_calls_open_the_breaker_and_new_runs_wait(stage: EgressCalls) -> None:
     for _ in range(30):
         await stage.call("a")
     stage.respond(a=status(503))
@@ -182,14 +182,14 @@ async def test_three_refused_calls_open_the_breaker_and_new_runs_wait(stage: Sta
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_a_client_falls_back_from_an_overloaded_model(stage: Stage) -> None:
+async def test_a_client_falls_back_from_an_overloaded_model(stage: EgressCalls) -> None:
     stage.respond(large=status(529))
     first = "client.with_options(max_retries=0)"
     calls = f"await asyncio.gather(*(chat('large', {first}) for _ in range(4))), await chat('small')"
     assert await stage.sdk(calls) == "[529, 529, 529, 529] 200"
 
 
-async def test_an_overloaded_model_delays_neither_the_fallback_nor_its_own_recovery(stage: Stage) -> None:
+async def test_an_overloaded_model_delays_neither_the_fallback_nor_its_own_recovery(stage: EgressCalls) -> None:
     stage.respond(large=status(529))
     async with asyncio.timeout(25):  # the SDK's timeout allows a hold of 300 s
         assert await asyncio.gather(*(stage.call("large", headers=SDK_HEADERS) for _ in range(4))) == [529] * 4
@@ -203,7 +203,7 @@ async def test_an_overloaded_model_delays_neither_the_fallback_nor_its_own_recov
     assert (await metrics(stage.session, stage.gate))[BREAKER] == 0
 
 
-async def test_a_rate_limit_affects_one_model_and_one_credential(stage: Stage) -> None:
+async def test_a_rate_limit_affects_one_model_and_one_credential(stage: EgressCalls) -> None:
     stage.respond(large=status(429))
     async with asyncio.timeout(15):
         for _ in range(12):
@@ -213,7 +213,7 @@ async def test_a_rate_limit_affects_one_model_and_one_credential(stage: Stage) -
         assert await stage.call("large", key="another") == 200
 
 
-async def test_working_embeddings_do_not_shorten_the_hold(stage: Stage) -> None:
+async def test_working_embeddings_do_not_shorten_the_hold(stage: EgressCalls) -> None:
     stage.respond(a=for_seconds(4, status(503)))
     call = asyncio.create_task(stage.call("a"))
     await metric(stage.session, stage.gate, 'agent_provider_held_calls{provider="openai"}', 1)
@@ -222,7 +222,7 @@ async def test_working_embeddings_do_not_shorten_the_hold(stage: Stage) -> None:
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_only_the_sdk_retries_quota_and_authentication_errors(stage: Stage) -> None:
+async def test_only_the_sdk_retries_quota_and_authentication_errors(stage: EgressCalls) -> None:
     stage.respond(a=body(429, NO_QUOTA), b=status(401))
     calls = "set(await asyncio.gather(*(chat(each) for each in 'ab' * 12))) == {429, 401}"
     assert await stage.sdk(calls) == "True"
@@ -232,7 +232,7 @@ async def test_only_the_sdk_retries_quota_and_authentication_errors(stage: Stage
     assert stage.sent()["b"] == 12
 
 
-async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage) -> None:
+async def test_quota_and_authentication_errors_are_returned_at_once(stage: EgressCalls) -> None:
     stage.respond(a=body(429, NO_QUOTA), b=status(401))
     for attempt in range(3):
         headers = SDK_HEADERS | {"X-Stainless-Retry-Count": str(attempt)}
@@ -240,7 +240,7 @@ async def test_quota_and_authentication_errors_are_returned_at_once(stage: Stage
             assert await asyncio.gather(*(stage.call(each, headers=headers) for each in "ab" * 12)) == [429, 401] * 12
 
 
-async def test_every_form_of_retry_after_is_honored(stage: Stage) -> None:
+async def test_every_form_of_retry_after_is_honored(stage: EgressCalls) -> None:
     async def seconds(model: str) -> float:
         began = time.monotonic()
         assert await stage.call(model) == 200
@@ -259,7 +259,7 @@ async def test_every_form_of_retry_after_is_honored(stage: Stage) -> None:
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_an_error_as_the_first_event_is_retried(stage: Stage) -> None:
+async def test_an_error_as_the_first_event_is_retried(stage: EgressCalls) -> None:
     stream = "text/event-stream"
     stage.respond(a=for_seconds(3, body(200, OVERLOADED, stream), then=body(200, CHUNK, stream)))
     assert await stage.sdk("await chat('a', stream=True)") == "['hi']"
@@ -268,7 +268,7 @@ async def test_an_error_as_the_first_event_is_retried(stage: Stage) -> None:
     assert found['agent_provider_calls_total{outcome="success",provider="openai"}'] == 1
 
 
-async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage: Stage) -> None:
+async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage: EgressCalls) -> None:
     async def late(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
@@ -286,7 +286,7 @@ async def test_a_late_first_event_passes_unchanged_and_counts_as_a_failure(stage
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_a_background_response_counts_its_tokens_once(stage: Stage) -> None:
+async def test_a_background_response_counts_its_tokens_once(stage: EgressCalls) -> None:
     done = body(200, b'{"id":"resp_1","output":[],"usage":{"input_tokens":1000,"output_tokens":5}}')
     stage.provider.answers = [body(200, b'{"id":"resp_1","status":"queued","usage":null}'), done, done, done]
     create = "(await client.responses.create(model='a', input='?', background=True)).id"

@@ -18,7 +18,7 @@ from agentscaler_gate.egress.body import ALL_BODIES_BYTES, MAX_BODY_BYTES
 from agentscaler_gate.egress.hold.retry_rules import QUICK_ERROR_SECONDS
 from agentscaler_gate.egress.upstream import forward_proxy
 from tests.support.gate.egress import status, until_metrics
-from tests.support.gate.egress_stage import BREAKER, Stage, stage
+from tests.support.gate.egress_stage import BREAKER, EgressCalls, stage
 from tests.support.gate.memory import peak_resident_bytes
 from tests.support.gate.stage import eventually, metric
 
@@ -39,7 +39,7 @@ def keep_alive_seconds(remote_port: int) -> list[float]:
     return [int(ticks, 16) / TICKS_PER_SECOND for kind, ticks in timers if kind == KEEP_ALIVE_TIMER]
 
 
-async def test_connections_to_providers_have_tcp_keep_alive(stage: Stage) -> None:
+async def test_connections_to_providers_have_tcp_keep_alive(stage: EgressCalls) -> None:
     stage.provider.answers = [stage.provider.waits]
     call = asyncio.create_task(stage.call("a"))
     await eventually(lambda: bool(keep_alive_seconds(stage.provider.port)), "a keep-alive timer")
@@ -48,7 +48,7 @@ async def test_connections_to_providers_have_tcp_keep_alive(stage: Stage) -> Non
     assert await call == 200
 
 
-async def test_redirects_and_upload_urls_lead_to_the_same_provider(stage: Stage) -> None:
+async def test_redirects_and_upload_urls_lead_to_the_same_provider(stage: EgressCalls) -> None:
     provider, proxy = f"http://127.0.0.1:{stage.provider.port}", stage.gate.egress_url
     for header, sent, received in (
         ("Location", "/api/v1/b?c=%2F", f"{proxy}/own/b?c=%2F"),
@@ -95,7 +95,7 @@ def test_socks_proxy_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.clock("real")
-async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stage) -> None:
+async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: EgressCalls) -> None:
     """The bodies are five times as large as the buffer."""
     size, available = 6 * MIB, False
 
@@ -125,7 +125,7 @@ async def test_large_calls_survive_an_outage_within_the_buffer_limit(stage: Stag
     assert peak_resident_bytes(gate.pid) - at_rest < ALL_BODIES_BYTES + 16 * MIB
 
 
-async def test_a_large_call_waits_for_space_while_all_buffered_calls_are_between_attempts(stage: Stage) -> None:
+async def test_a_large_call_waits_for_space_while_all_buffered_calls_are_between_attempts(stage: EgressCalls) -> None:
     def call(model: str) -> asyncio.Task[ClientResponse]:
         content = BytesIO(json.dumps({"model": model}).ljust(MAX_BODY_BYTES).encode())
         return asyncio.create_task(
@@ -143,7 +143,7 @@ async def test_a_large_call_waits_for_space_while_all_buffered_calls_are_between
     await asyncio.wait(calls)
 
 
-async def test_a_slow_upload_does_not_make_a_refusal_look_like_finished_work(stage: Stage) -> None:
+async def test_a_slow_upload_does_not_make_a_refusal_look_like_finished_work(stage: EgressCalls) -> None:
     statuses = [503, 200]
 
     async def respond(request: web.BaseRequest) -> web.Response:
@@ -167,7 +167,7 @@ async def test_a_slow_upload_does_not_make_a_refusal_look_like_finished_work(sta
         await stage.provider.start()
 
 
-async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened(stage: Stage) -> None:
+async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened(stage: EgressCalls) -> None:
     await stage.provider.stop()
     url = f"{stage.gate.egress_url}/openai/v1/files"
     call = asyncio.create_task(stage.session.post(url, data=BytesIO(bytes(9 * MIB))))
@@ -179,7 +179,7 @@ async def test_a_body_too_large_to_buffer_is_retried_if_no_connection_was_opened
 
 @pytest.mark.full
 @pytest.mark.clock("real")
-async def test_a_client_can_turn_off_the_hold(stage: Stage) -> None:
+async def test_a_client_can_turn_off_the_hold(stage: EgressCalls) -> None:
     stage.respond(a=status(503))
     client = "client.with_options(max_retries=0, default_headers={'X-Agentscaler-Max-Hold': '%s'})"
     calls = f"set([await chat('a', {client % 0}) for _ in range(12)]), await chat('a', {client % 'soon'})"

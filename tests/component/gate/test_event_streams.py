@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator
 import pytest
 from aiohttp import ClientSession, web
 
-from tests.support.gate.peers_stage import MCP, Stage, stage  # noqa: F401 - fixtures
+from tests.support.gate.peers_stage import MCP, PeerGates, stage  # noqa: F401 - fixtures
 from tests.support.gate.stage import (  # noqa: F401 - fixtures
     ONE_WORKER,
     Gate,
@@ -99,7 +99,7 @@ async def test_a_client_that_leaves_ends_the_run(gate: Gate, http_client: Client
     assert (await metrics(http_client, gate))[LOAD] == 0
 
 
-async def test_a_stream_that_a_peer_relays_counts_only_in_the_pod_of_its_agent(stage: Stage) -> None:
+async def test_a_stream_that_a_peer_relays_counts_only_in_the_pod_of_its_agent(stage: PeerGates) -> None:
     relaying, owner = await stage.group("ab")
     owner.agent.tokens = lambda request: stream_tokens(request, owner.agent.release)
     session = (await owner.request("/mcp")).headers[MCP]

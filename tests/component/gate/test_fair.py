@@ -8,7 +8,7 @@ import asyncio
 import pytest
 
 from agentscaler_gate.command import gate as command
-from tests.support.gate.peers_stage import MCP, Stage, eventually, stage  # noqa: F401
+from tests.support.gate.peers_stage import MCP, PeerGates, eventually, stage  # noqa: F401
 from tests.support.gate.stage import always_runs, gate, http_client, metric, metrics, server  # noqa: F401
 from tests.support.gate.standby_stage import asleep, pod, standby  # noqa: F401
 
@@ -47,7 +47,7 @@ async def test_a_user_displaces_and_passes_a_batch_and_no_id_is_exposed(gate, se
     assert "secret" not in str(found) + (gate.directory / "gate.log").read_text()
 
 
-async def test_a_peer_gives_its_spare_worker_to_a_user_and_not_to_the_batch(stage: Stage) -> None:
+async def test_a_peer_gives_its_spare_worker_to_a_user_and_not_to_the_batch(stage: PeerGates) -> None:
     a, b = await stage.group("ab", FLAG, "--workers=3")
     stays = {"Cookie": "a=1"}
     runs = [a.later("/busy", headers=BATCH | stays) for _ in range(3)]
@@ -67,7 +67,7 @@ async def test_a_peer_gives_its_spare_worker_to_a_user_and_not_to_the_batch(stag
     assert {each.status for each in await asyncio.gather(*runs)} == {200}
 
 
-async def test_a_peer_gives_its_last_worker_to_the_only_queued_run_of_a_busy_client(stage: Stage) -> None:
+async def test_a_peer_gives_its_last_worker_to_the_only_queued_run_of_a_busy_client(stage: PeerGates) -> None:
     a, b = await stage.group("ab", FLAG, "--workers=3")
     stays = BATCH | {"Cookie": "a=1"}
     assert (await b.request("/who", headers=USER)).text == "b"
@@ -80,7 +80,7 @@ async def test_a_peer_gives_its_last_worker_to_the_only_queued_run_of_a_busy_cli
     assert {each.status for each in await asyncio.gather(*runs)} == {200}
 
 
-async def test_a_user_passes_a_batch_in_the_pod_of_their_sessions(stage: Stage) -> None:
+async def test_a_user_passes_a_batch_in_the_pod_of_their_sessions(stage: PeerGates) -> None:
     a, b = await stage.group("ab", FLAG, "--workers=2")
     session = {MCP: (await a.request("/mcp", json={"jsonrpc": "2.0", "id": 0, "method": "initialize"})).headers[MCP]}
     first = a.later("/busy", headers=BATCH | session)

@@ -9,7 +9,7 @@ import pytest
 from aiohttp import web
 
 from agentscaler_gate.peers.health import MAX_FAILURES
-from tests.support.gate.peers_stage import Stage, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import PeerGates, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
@@ -17,7 +17,7 @@ ERROR = b'data: {"type": "error", "errorText": "wrong key"}\n\n'
 
 
 @pytest.mark.parametrize("client_closes", [False, True])
-async def test_a_failed_stream_counts_once_and_ejects_its_pod(stage: Stage, client_closes: bool) -> None:
+async def test_a_failed_stream_counts_once_and_ejects_its_pod(stage: PeerGates, client_closes: bool) -> None:
     async def chat(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
         await response.prepare(request)
@@ -38,7 +38,9 @@ async def test_a_failed_stream_counts_once_and_ejects_its_pod(stage: Stage, clie
 
 
 @pytest.mark.parametrize("status", [200, 401])
-async def test_a_pod_whose_failures_have_no_marker_fails_at_most_a_fifth_more_runs(stage: Stage, status: int) -> None:
+async def test_a_pod_whose_failures_have_no_marker_fails_at_most_a_fifth_more_runs(
+    stage: PeerGates, status: int
+) -> None:
     a, b, broken = await stage.group("abc", "--workers=8")
     a.agent.chat, b.agent.chat = a.agent.busy, b.agent.busy
     broken.agent.chat = lambda _: asyncio.sleep(0, web.Response(status=status, text="Sorry."))

@@ -10,7 +10,7 @@ from aiohttp import ClientSession, ClientTimeout, web
 
 from agentscaler_gate.inbound.limit_search import REFUSAL_SECONDS
 from harness.process import free_port
-from tests.support.gate.peers_stage import Pod, PodServer, Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import PeerGates, Pod, PodServer, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
@@ -48,7 +48,9 @@ async def overfill(pod: Pod, full: PodServer, path: str, status: int) -> None:
 
 
 @pytest.mark.parametrize(("status", "errors"), [(429, 0), (503, 3 * ROUNDS)])
-async def test_the_limit_of_an_agent_is_exported_until_it_is_exceeded(stage: Stage, status: int, errors: int) -> None:
+async def test_the_limit_of_an_agent_is_exported_until_it_is_exceeded(
+    stage: PeerGates, status: int, errors: int
+) -> None:
     [pod] = stage.create("a")
     agent = pod.agent = Limited("a")
     agent.status = status
@@ -66,7 +68,7 @@ async def test_the_limit_of_an_agent_is_exported_until_it_is_exceeded(stage: Sta
     assert ACCEPTED not in await metrics(stage.client, pod)
 
 
-async def test_the_limit_of_a_provider_is_not_that_of_the_agent(stage: Stage) -> None:
+async def test_the_limit_of_a_provider_is_not_that_of_the_agent(stage: PeerGates) -> None:
     [pod] = stage.create("a")
     agent, provider = Limited("a"), Limited("provider")
     pod.agent, provider_port, egress_port = agent, free_port(), free_port()
@@ -81,7 +83,7 @@ async def test_the_limit_of_a_provider_is_not_that_of_the_agent(stage: Stage) ->
         await provider.stop()
 
 
-async def test_probes_are_counted_from_the_first_success_and_a_timeout_is_slow(stage: Stage) -> None:
+async def test_probes_are_counted_from_the_first_success_and_a_timeout_is_slow(stage: PeerGates) -> None:
     [pod] = stage.create("a")
     await stage.start([pod], [])
     await pod.request("/health?status=503", "GET", headers=KUBELET)
@@ -102,7 +104,7 @@ class Hesitant(PodServer):
         return web.Response(status=429)
 
 
-async def test_a_late_refusal_is_no_fast_run(stage: Stage) -> None:
+async def test_a_late_refusal_is_no_fast_run(stage: PeerGates) -> None:
     [pod] = stage.create("a")
     pod.agent = Hesitant("a")
     await stage.start([pod], [])

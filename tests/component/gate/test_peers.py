@@ -15,7 +15,7 @@ from agentscaler_gate.command import gate
 from agentscaler_gate.peers import protocol
 from agentscaler_gate.peers.health import MAX_FAILURES
 from agentscaler_gate.peers.protocol import Call
-from tests.support.gate.peers_stage import READY, Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import READY, PeerGates, eventually, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
@@ -24,7 +24,7 @@ DECLINED = 'agent_peer_offers_total{outcome="declined"}'
 UNREACHABLE = 'agent_peers{state="unreachable"}'
 
 
-async def test_a_queued_run_moves_to_a_free_peer_unchanged_and_counts_once(stage: Stage) -> None:
+async def test_a_queued_run_moves_to_a_free_peer_unchanged_and_counts_once(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     assert (await a.request("/who")).text == "a"
     assert await a.value(DECLINED) + await a.value('agent_peer_offers_total{outcome="accepted"}') == 0
@@ -51,7 +51,7 @@ async def test_a_queued_run_moves_to_a_free_peer_unchanged_and_counts_once(stage
     assert {each.method for each in a.agent.seen + b.agent.seen} == {"POST"}  # no call has reached an agent
 
 
-async def test_a_burst_at_one_gate_uses_all_pods_within_their_limits(stage: Stage) -> None:
+async def test_a_burst_at_one_gate_uses_all_pods_within_their_limits(stage: PeerGates) -> None:
     pods = await stage.group("abc")
     runs = [pods[0].later(f"/busy?{number}") for number in range(40)]
     await eventually(lambda: all(each.agent.running for each in pods))
@@ -64,7 +64,7 @@ async def test_a_burst_at_one_gate_uses_all_pods_within_their_limits(stage: Stag
         await pod.reaches("agent_inflight_requests", 0)  # no reservation is left over
 
 
-async def test_bodies_stream_and_disconnects_propagate(stage: Stage) -> None:
+async def test_bodies_stream_and_disconnects_propagate(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await a.occupy()
 
@@ -85,7 +85,7 @@ async def test_bodies_stream_and_disconnects_propagate(stage: Stage) -> None:
 
 
 @pytest.mark.clock("real")
-async def test_a_run_on_a_killed_peer_fails_and_is_not_repeated(stage: Stage) -> None:
+async def test_a_run_on_a_killed_peer_fails_and_is_not_repeated(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await a.occupy()
     run = a.later("/waits")
@@ -101,7 +101,7 @@ async def test_a_run_on_a_killed_peer_fails_and_is_not_repeated(stage: Stage) ->
     assert (a.agent.count("/waits"), b.agent.count("/waits")) == (0, 1)
 
 
-async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: Stage) -> None:
+async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: PeerGates) -> None:
     a, b = pods = stage.create("ab")
     may_accept, offers = asyncio.Event(), []
 
@@ -141,7 +141,7 @@ async def test_a_run_keeps_its_place_if_the_peer_is_gone_after_accepting(stage: 
     assert await a.value('agent_peer_runs_total{direction="sent"}') == 0
 
 
-async def test_a_reservation_is_released_if_the_client_leaves_on_the_way(stage: Stage) -> None:
+async def test_a_reservation_is_released_if_the_client_leaves_on_the_way(stage: PeerGates) -> None:
     a, b = pods = stage.create("ab")
     requests: list[tuple[str, str]] = []
 
@@ -165,7 +165,7 @@ async def test_a_reservation_is_released_if_the_client_leaves_on_the_way(stage: 
         await runner.cleanup()
 
 
-async def test_a_pod_that_fails_its_readiness_probe_gets_no_run(stage: Stage) -> None:
+async def test_a_pod_that_fails_its_readiness_probe_gets_no_run(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     kubelet = {"User-Agent": "kube-probe/1.31"}
     await a.occupy()
@@ -179,7 +179,7 @@ async def test_a_pod_that_fails_its_readiness_probe_gets_no_run(stage: Stage) ->
 
 
 @pytest.mark.clock("real")
-async def test_a_frozen_peer_holds_back_no_run(stage: Stage) -> None:
+async def test_a_frozen_peer_holds_back_no_run(stage: PeerGates) -> None:
     a, b, c = await stage.group("abc")
     await a.occupy()
     b.signal(signal.SIGSTOP)
@@ -191,7 +191,7 @@ async def test_a_frozen_peer_holds_back_no_run(stage: Stage) -> None:
     assert (b.agent.count("/who"), c.agent.count("/who")) == (0, 4)
 
 
-async def test_gates_that_do_not_share_with_this_one_get_no_run(stage: Stage) -> None:
+async def test_gates_that_do_not_share_with_this_one_get_no_run(stage: PeerGates) -> None:
     """Without `--peers`, a gate treats the protocol as older versions do. The third gate belongs to another service."""
     a, older, foreign = pods = stage.create("abc")
     await stage.start([older], [])
@@ -211,7 +211,7 @@ async def test_gates_that_do_not_share_with_this_one_get_no_run(stage: Stage) ->
     assert await older.value("agent_queue_wait_seconds_count") == 0
 
 
-async def test_a_client_cannot_use_the_protocol(stage: Stage) -> None:
+async def test_a_client_cannot_use_the_protocol(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     public_id = protocol.Reply.decode((await b.request(Call.HELLO, "OPTIONS")).text.encode())
     assert public_id is not None
@@ -228,7 +228,7 @@ async def test_a_client_cannot_use_the_protocol(stage: Stage) -> None:
 
 
 @pytest.mark.parametrize("how", ["hook", "sigterm"])
-async def test_a_draining_gate_hands_over_its_queue_and_stays_for_it(stage: Stage, how: str) -> None:
+async def test_a_draining_gate_hands_over_its_queue_and_stays_for_it(stage: PeerGates, how: str) -> None:
     a, b = await stage.group("ab")
     own = await a.occupy()
     await b.occupy()
@@ -253,7 +253,7 @@ async def test_a_draining_gate_hands_over_its_queue_and_stays_for_it(stage: Stag
     await ended
 
 
-async def test_runs_move_away_from_an_agent_that_is_down(stage: Stage) -> None:
+async def test_runs_move_away_from_an_agent_that_is_down(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await a.agent.stop()
     waiting = a.later("/who", method="GET")  # shows the gate that its agent is gone
@@ -265,7 +265,7 @@ async def test_runs_move_away_from_an_agent_that_is_down(stage: Stage) -> None:
     await b.exceeds(DECLINED, 0)
 
 
-async def test_an_idle_peer_whose_agent_has_exited_gets_no_run(stage: Stage) -> None:
+async def test_an_idle_peer_whose_agent_has_exited_gets_no_run(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await b.agent.stop()
     await a.occupy()
@@ -275,7 +275,7 @@ async def test_an_idle_peer_whose_agent_has_exited_gets_no_run(stage: Stage) -> 
     assert (await run).text == "a"
 
 
-async def test_a_peer_that_fails_its_runs_is_ejected(stage: Stage) -> None:
+async def test_a_peer_that_fails_its_runs_is_ejected(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await a.occupy()
     assert [(await a.request("/flaky")).status for _ in range(MAX_FAILURES)] == [500] * MAX_FAILURES
@@ -287,7 +287,7 @@ async def test_a_peer_that_fails_its_runs_is_ejected(stage: Stage) -> None:
     assert (await a.value("agent_peer_ejections_total"), b.agent.count("/flaky")) == (1, MAX_FAILURES)
 
 
-async def test_clients_cannot_eject_a_healthy_peer(stage: Stage) -> None:
+async def test_clients_cannot_eject_a_healthy_peer(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await a.occupy()
     for number in range(MAX_FAILURES):
@@ -298,7 +298,7 @@ async def test_clients_cannot_eject_a_healthy_peer(stage: Stage) -> None:
     assert ((await a.request("/who")).text, await a.value("agent_peer_ejections_total")) == ("b", 0)
 
 
-async def test_a_peer_whose_run_hangs_gets_no_further_run(stage: Stage) -> None:
+async def test_a_peer_whose_run_hangs_gets_no_further_run(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await b.tune(workers={"maxConcurrent": 8})
     b.agent.hangs = True
@@ -316,7 +316,7 @@ async def test_a_peer_whose_run_hangs_gets_no_further_run(stage: Stage) -> None:
     assert (await run).text == "a"
 
 
-async def test_names_are_resolved_and_a_missing_one_is_reported(stage: Stage) -> None:
+async def test_names_are_resolved_and_a_missing_one_is_reported(stage: PeerGates) -> None:
     a, b = stage.create("ab")
     # The last name is invalid, so it fails without a query to any DNS server.
     await stage.start([a, b], [], f"--peers=localhost:{a.listen_port}, localhost:{b.listen_port}", "--peers=no..name:1")

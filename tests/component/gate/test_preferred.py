@@ -8,7 +8,7 @@ import signal
 
 import pytest
 
-from tests.support.gate.peers_stage import MCP, Pod, Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import MCP, PeerGates, Pod, eventually, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
@@ -16,7 +16,7 @@ ACCEPTED = 'agent_peer_offers_total{outcome="accepted"}'
 DECLINED = 'agent_peer_offers_total{outcome="declined"}'
 
 
-async def pair(stage: Stage) -> list[Pod]:
+async def pair(stage: PeerGates) -> list[Pod]:
     """Return two pods. The first has its preferred number of runs."""
     pods = await stage.group("ab", "--queue-size=0")
     for pod in pods:
@@ -25,7 +25,7 @@ async def pair(stage: Stage) -> list[Pod]:
     return pods
 
 
-async def test_new_runs_move_to_a_peer_only_while_it_is_below_the_preferred_number(stage: Stage) -> None:
+async def test_new_runs_move_to_a_peer_only_while_it_is_below_the_preferred_number(stage: PeerGates) -> None:
     a, b = await pair(stage)
     session = (await a.request("/mcp", "GET")).headers[MCP]
     assert (await a.request("/who", headers={MCP: session})).text == "a"
@@ -50,7 +50,7 @@ async def test_new_runs_move_to_a_peer_only_while_it_is_below_the_preferred_numb
 
 
 @pytest.mark.clock("real")
-async def test_runs_start_locally_if_the_peer_is_frozen_or_gone(stage: Stage) -> None:
+async def test_runs_start_locally_if_the_peer_is_frozen_or_gone(stage: PeerGates) -> None:
     a, b = await pair(stage)
     b.signal(signal.SIGSTOP)
     assert [each.text for each in await asyncio.gather(a.request("/who"), a.request("/who"))] == ["a", "a"]

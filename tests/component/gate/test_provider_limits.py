@@ -10,7 +10,7 @@ from aiohttp import ClientConnectionError, ClientError, ClientSession, web
 from agentscaler_gate.command import gate as gate_command
 from harness.process import WAIT_TIMEOUT_SECONDS
 from tests.support.gate.egress import EgressGate, provider, status, well
-from tests.support.gate.egress_stage import BREAKER, Stage
+from tests.support.gate.egress_stage import BREAKER, EgressCalls
 from tests.support.gate.stage import Server, always_runs, eventually, metric, metrics, until
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
@@ -32,7 +32,7 @@ async def stage(tmp_path, provider, request):
             await until(session, f"{gate.admin_url}/readyz", 200)
             run = asyncio.create_task(session.post(f"{gate.url}/waits"))
             await eventually(lambda: agent.seen, "the run reaches the agent")
-            yield Stage(gate, provider, session)
+            yield EgressCalls(gate, provider, session)
             agent.go_on.set()
             (await run).close()
     finally:

@@ -15,7 +15,7 @@ from agentscaler_runtime.limiter import WorkerLimiter
 from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.run_queue import Admission
 from agentscaler_runtime.signature import Signature
-from tests.support.gate.peers_stage import Pod, Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import PeerGates, Pod, eventually, stage  # noqa: F401 - fixture
 from tests.support.gate.stage import metrics
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
@@ -29,7 +29,7 @@ async def slow_body(rest: asyncio.Event):
     yield b"rest"
 
 
-async def test_the_first_stop_reaches_its_full_pod_although_a_peer_is_free(stage: Stage) -> None:
+async def test_the_first_stop_reaches_its_full_pod_although_a_peer_is_free(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     a.agent.run = a.agent.busy
     a.later("/run")
@@ -61,7 +61,7 @@ async def three_uploads_and_a_run(pod: Pod, headers=None):
 
 
 @pytest.mark.parametrize("headers", [{}, {"Content-Length": "8"}], ids=["chunked", "sized"])
-async def test_a_slow_upload_gives_up_its_worker_and_its_end_keeps_to_the_bound(stage: Stage, headers) -> None:
+async def test_a_slow_upload_gives_up_its_worker_and_its_end_keeps_to_the_bound(stage: PeerGates, headers) -> None:
     [pod] = await stage.group("a")
     requests, bodies = await three_uploads_and_a_run(pod, headers)
     await pod.reaches(IN_FLIGHT, 3)
@@ -73,7 +73,7 @@ async def test_a_slow_upload_gives_up_its_worker_and_its_end_keeps_to_the_bound(
     assert (await pod.value("agent_queue_wait_seconds_count"), await pod.value(IN_FLIGHT)) == (4, 0)
 
 
-async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_abandoned_one(stage: Stage) -> None:
+async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_abandoned_one(stage: PeerGates) -> None:
     [pod] = await stage.group("a")
     rest = asyncio.Event()
     upload, abandoned = (pod.later("/echo", data=slow_body(each)) for each in (rest, asyncio.Event()))
@@ -87,7 +87,7 @@ async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_aband
     assert ((await upload).text, await drained) == ("POST halfrest", "drained\n")
 
 
-async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: Stage) -> None:
+async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: PeerGates) -> None:
     async def graphql(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "multipart/mixed; boundary=graphql"})
         await response.prepare(request)
@@ -105,7 +105,7 @@ async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: 
     await pod.reaches(IN_FLIGHT, 0)
 
 
-async def test_a_kind_of_subscription_that_the_agent_finishes_is_a_run(stage: Stage) -> None:
+async def test_a_kind_of_subscription_that_the_agent_finishes_is_a_run(stage: PeerGates) -> None:
     [pod] = await stage.group("a", "--run-timeout-seconds=3")
     chat = {"query": "subscription { chat }", "data": "the result, which the agent echoes"}
     assert (await pod.request("/echo", json=chat)).status == 200
@@ -124,7 +124,9 @@ async def test_the_run_timeout_pauses_while_an_upload_waits_for_a_worker() -> No
         assert (limiter.running, upload.timeout.when() is None) == (1, False)
 
 
-async def test_a_pod_with_room_moves_only_known_long_runs_and_none_after_a_request_names_state(stage: Stage) -> None:
+async def test_a_pod_with_room_moves_only_known_long_runs_and_none_after_a_request_names_state(
+    stage: PeerGates,
+) -> None:
     a, b = await stage.group("ab")
     for pod in (a, b):
         pod.agent.slow = lambda _, name=pod.agent.name: asyncio.sleep(1.2 * QUICK_SECONDS, web.Response(text=name))

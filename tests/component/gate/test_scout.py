@@ -12,14 +12,14 @@ import pytest
 
 from agentscaler_gate.peers.scout import PAUSE_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.gate.peers_stage import MCP, Pod, Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import MCP, PeerGates, Pod, eventually, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
 PREFERRED, SCOUT_RUNS, DAY = 3, 6, 86_400
 
 
-async def start_with_scout(stage: Stage, names: str) -> tuple[Pod, list[Pod]]:
+async def start_with_scout(stage: PeerGates, names: str) -> tuple[Pod, list[Pod]]:
     """Start pods with a scout. Return the one to which they all send their runs, and the others."""
     # The scout changes at each multiple of the horizon on the wall clock. Choose one for which that is far away.
     horizon = max(range(DAY - 10, DAY), key=lambda seconds: -time.time() % seconds)
@@ -45,7 +45,7 @@ async def through(pod: Pod, scout: Pod, path: str = "/who") -> str | None:
             await asyncio.sleep(0.2)
 
 
-async def test_one_pod_fills_to_the_scouts_number_and_the_others_take_the_rest(stage: Stage) -> None:
+async def test_one_pod_fills_to_the_scouts_number_and_the_others_take_the_rest(stage: PeerGates) -> None:
     scout, others = await start_with_scout(stage, "abc")
     pods, runs = [*others, scout], []
     for pod in islice(cycle(pods), SCOUT_RUNS + 2 * PREFERRED):
@@ -70,7 +70,7 @@ async def test_one_pod_fills_to_the_scouts_number_and_the_others_take_the_rest(s
     assert {each.status for each in await asyncio.gather(*runs)} == {200}
 
 
-async def test_connections_and_sessions_stay_and_a_refusing_scout_is_left_alone_for_a_while(stage: Stage) -> None:
+async def test_connections_and_sessions_stay_and_a_refusing_scout_is_left_alone_for_a_while(stage: PeerGates) -> None:
     scout, [other] = await start_with_scout(stage, "ab")
     assert await through(other, scout) != "close"
     session = (await other.request("/mcp", "GET")).headers[MCP]
@@ -81,7 +81,7 @@ async def test_connections_and_sessions_stay_and_a_refusing_scout_is_left_alone_
 
 
 @pytest.mark.clock("real")
-async def test_a_frozen_scout_is_left_alone(stage: Stage) -> None:
+async def test_a_frozen_scout_is_left_alone(stage: PeerGates) -> None:
     scout, [other] = await start_with_scout(stage, "ab")
     await through(other, scout)
     scout.signal(signal.SIGSTOP)

@@ -11,7 +11,7 @@ import pytest
 
 from agentscaler_gate.peers.members import RESTART_SECONDS
 from harness.process import WAIT_TIMEOUT_SECONDS
-from tests.support.gate.peers_stage import MCP, READY, Pod, Stage, eventually, stage  # noqa: F401 - fixture
+from tests.support.gate.peers_stage import MCP, READY, PeerGates, Pod, eventually, stage  # noqa: F401 - fixture
 
 pytestmark = [pytest.mark.clock("virtual"), pytest.mark.sends_requests]
 
@@ -24,7 +24,7 @@ async def initialize(pod: Pod) -> dict[str, str]:
     return {MCP: (await pod.request("/mcp", json=INITIALIZE)).headers[MCP]}
 
 
-async def test_an_mcp_session_survives_a_scale_out(stage: Stage) -> None:
+async def test_an_mcp_session_survives_a_scale_out(stage: PeerGates) -> None:
     a, b, c = pods = stage.create("abc")
     await stage.start([a], pods)
     session = await initialize(a)
@@ -46,7 +46,7 @@ async def test_an_mcp_session_survives_a_scale_out(stage: Stage) -> None:
     assert b.agent.seen == c.agent.seen == []
 
 
-async def test_a_run_of_a_session_waits_for_its_pod_while_others_are_free(stage: Stage) -> None:
+async def test_a_run_of_a_session_waits_for_its_pod_while_others_are_free(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     session = await initialize(a)
     await a.occupy_with("/mcp", CALL)
@@ -64,7 +64,7 @@ async def test_a_run_of_a_session_waits_for_its_pod_while_others_are_free(stage:
     assert [each.text for each in await asyncio.gather(*runs)] == ["a", "a"]
 
 
-async def test_sessions_that_clients_name_get_one_pod_and_keep_it(stage: Stage) -> None:
+async def test_sessions_that_clients_name_get_one_pod_and_keep_it(stage: PeerGates) -> None:
     pods = stage.create("abc")
 
     async def owners(receivers: list[Pod]) -> list[set[str]]:
@@ -87,7 +87,7 @@ async def test_sessions_that_clients_name_get_one_pod_and_keep_it(stage: Stage) 
         assert new == old if old == {"b"} else new in ({"b"}, {"c"})
 
 
-async def test_messages_of_a_legacy_sse_session_reach_its_stream(stage: Stage) -> None:
+async def test_messages_of_a_legacy_sse_session_reach_its_stream(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     async with stage.client.get(f"{a.url}/sse") as stream:
         target = (await stream.content.readuntil(b"\n\n")).split()[-1].decode()
@@ -104,7 +104,7 @@ async def test_messages_of_a_legacy_sse_session_reach_its_stream(stage: Stage) -
     await a.reaches("agent_sessions", 0)
 
 
-async def test_a_gate_does_not_own_a_legacy_sse_session_that_it_forwards(stage: Stage) -> None:
+async def test_a_gate_does_not_own_a_legacy_sse_session_that_it_forwards(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     async with stage.client.get(f"{a.url}/sse", headers=await initialize(b)) as stream:
         target = (await stream.content.readuntil(b"\n\n")).split()[-1].decode()
@@ -112,7 +112,7 @@ async def test_a_gate_does_not_own_a_legacy_sse_session_that_it_forwards(stage: 
         assert (await a.value("agent_sessions"), a.agent.seen) == (0, [])
 
 
-async def test_a_draining_pod_serves_its_sessions_and_takes_no_new_ones(stage: Stage) -> None:
+async def test_a_draining_pod_serves_its_sessions_and_takes_no_new_ones(stage: PeerGates) -> None:
     a, b = await stage.group("ab", CUSTOM, "--session-drain-seconds=600")
     session = await initialize(a)
     await a.admin_request("/drain", "POST")
@@ -128,7 +128,7 @@ async def test_a_draining_pod_serves_its_sessions_and_takes_no_new_ones(stage: S
     assert await drained == "drained\n"
 
 
-async def test_a_busy_session_cannot_prolong_a_drain_forever(stage: Stage) -> None:
+async def test_a_busy_session_cannot_prolong_a_drain_forever(stage: PeerGates) -> None:
     a, b = await stage.group("ab", "--session-drain-seconds=1")
     session = await initialize(a)
 
@@ -152,7 +152,7 @@ async def test_a_busy_session_cannot_prolong_a_drain_forever(stage: Stage) -> No
 
 @pytest.mark.parametrize("fault", ["stall", "restart"])
 @pytest.mark.clock("real")
-async def test_no_session_moves_while_its_gate_is_away(stage: Stage, fault: str) -> None:
+async def test_no_session_moves_while_its_gate_is_away(stage: PeerGates, fault: str) -> None:
     a, b, c = await stage.group("abc", CUSTOM)
     sessions = [await initialize(a), *({"X-Chat": str(chat)} for chat in range(12))]
     owners = [(await a.request("/who", headers=each)).text for each in sessions]
@@ -171,7 +171,7 @@ async def test_no_session_moves_while_its_gate_is_away(stage: Stage, fault: str)
         assert [(await pod.request("/who", headers=each)).text for each in sessions] == owners
 
 
-async def test_nothing_waits_for_a_pod_that_has_terminated(stage: Stage) -> None:
+async def test_nothing_waits_for_a_pod_that_has_terminated(stage: PeerGates) -> None:
     a, b = await stage.group("ab", CUSTOM)
     await a.admin_request("/drain", "POST")
     await a.admin_request("/drained")
@@ -180,7 +180,7 @@ async def test_nothing_waits_for_a_pod_that_has_terminated(stage: Stage) -> None
         assert (await b.request("/who", headers={"X-Chat": "1"})).text == "b"
 
 
-async def test_a_cancellation_removes_the_queued_call_that_it_names(stage: Stage) -> None:
+async def test_a_cancellation_removes_the_queued_call_that_it_names(stage: PeerGates) -> None:
     [a] = stage.create("a")
     await stage.start([a], [])
     session, other = await initialize(a), await initialize(a)
@@ -197,7 +197,7 @@ async def test_a_cancellation_removes_the_queued_call_that_it_names(stage: Stage
 
 
 @pytest.mark.parametrize("path", ["/stateless", "/stateless?events"])
-async def test_tasks_and_request_states_of_a_stateless_mcp_server_reach_their_pod(stage: Stage, path: str) -> None:
+async def test_tasks_and_request_states_of_a_stateless_mcp_server_reach_their_pod(stage: PeerGates, path: str) -> None:
     a, b = await stage.group("ab")
 
     async def send(pod, method, **params):
@@ -217,7 +217,7 @@ async def test_tasks_and_request_states_of_a_stateless_mcp_server_reach_their_po
     assert (all(await answers), b.agent.seen) == (True, [])
 
 
-async def test_a_job_behind_a_202_is_polled_in_its_pod(stage: Stage) -> None:
+async def test_a_job_behind_a_202_is_polled_in_its_pod(stage: PeerGates) -> None:
     a, b = await stage.group("ab")
     await a.occupy()
     location = (await a.request("/jobs")).headers["Location"]
@@ -231,7 +231,7 @@ async def test_a_job_behind_a_202_is_polled_in_its_pod(stage: Stage) -> None:
     assert (job.headers["Location"], with_cookie.text) == ("/jobs?id=a-0", "a")
 
 
-async def test_a_gate_without_peers_counts_sessions(stage: Stage) -> None:
+async def test_a_gate_without_peers_counts_sessions(stage: PeerGates) -> None:
     [a] = stage.create("a")
     await stage.start([a], [], CUSTOM)
     assert (await a.request("/mcp", json=CALL, headers={MCP: "unknown"})).status == 404

@@ -40,7 +40,7 @@ asyncio.run(main())
 
 
 @dataclass
-class Stage:
+class EgressCalls:
     gate: EgressGate
     provider: Provider
     session: ClientSession
@@ -79,7 +79,7 @@ class Stage:
 
 
 @pytest.fixture
-async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
+async def stage(tmp_path: Path) -> AsyncIterator[EgressCalls]:
     """A gate with three runs in flight, so that provider calls count as calls of runs."""
     provider, agent = Provider(), Server()
     await provider.start()
@@ -92,7 +92,7 @@ async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
             runs = [asyncio.create_task(session.post(f"{gate.url}/waits")) for _ in range(3)]
             await metric(session, gate, "agent_inflight_requests", 3)
             try:
-                yield Stage(gate, provider, session)
+                yield EgressCalls(gate, provider, session)
             finally:
                 agent.go_on.set()
                 for each in runs:

@@ -23,7 +23,7 @@ from harness.virtual_time import virtual_runner
 HOST = "127.0.0.2"
 
 
-class Stage:
+class HoldingGate:
     """A gate between an agent that makes one call per run, and a provider that answers with `answer`."""
 
     def __init__(self, stack):
@@ -413,7 +413,7 @@ async def play(scene):
     logger.setLevel(logging.INFO)
     logger.handlers = [lines]
     async with AsyncExitStack() as stack:
-        return await scene(Stage(stack)), [each.getMessage() for each in lines.buffer]
+        return await scene(HoldingGate(stack)), [each.getMessage() for each in lines.buffer]
 
 
 if __name__ == "__main__":

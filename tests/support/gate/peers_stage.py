@@ -187,7 +187,7 @@ class Pod(Gate):
         self.process.signal(number)
 
 
-class Stage:
+class PeerGates:
     """Creates pods, and stops them at the end of the test."""
 
     def __init__(self, directory: Path, stack: AsyncExitStack, client: ClientSession) -> None:
@@ -219,11 +219,11 @@ class Stage:
 
 
 @pytest.fixture
-async def stage(tmp_path: Path) -> AsyncIterator[Stage]:
+async def stage(tmp_path: Path) -> AsyncIterator[PeerGates]:
     before = asyncio.all_tasks()
     async with AsyncExitStack() as stack:
         client = await stack.enter_async_context(ClientSession(connector=TCPConnector(limit=0)))
-        yield Stage(tmp_path, stack, client)
+        yield PeerGates(tmp_path, stack, client)
         for task in asyncio.all_tasks() - before:
             if getattr(task.get_coro(), "__qualname__", "") == "Pod.request":  # runs that occupy a worker
                 task.cancel()

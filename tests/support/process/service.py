@@ -18,7 +18,7 @@ from harness.load import Load
 from harness.process import REQUEST_SECONDS, WAIT_TIMEOUT_SECONDS, wait_until
 
 if TYPE_CHECKING:
-    from tests.support.process.stage import Stage
+    from tests.support.process.stage import RunningOperator
 
 NAMESPACE = "whole"
 TIME_SCALE = 0.2
@@ -128,7 +128,7 @@ def foreign(name: str, pod: Json, replicas: int = 1) -> Json:
 class Service:
     """One AgentDeployment with its Deployment, pods and load."""
 
-    def __init__(self, stage: Stage, name: str, target: str) -> None:
+    def __init__(self, stage: RunningOperator, name: str, target: str) -> None:
         self.stage = stage
         self.name = name
         self.target = target

@@ -37,7 +37,7 @@ BUSY = 12.0
 """Runs per second at which a `growing` service needs all three pods, even after its first queue has drained."""
 
 
-class Stage:
+class RunningOperator:
     """A context manager that starts and stops all components."""
 
     def __init__(self, cluster: ControlPlane) -> None:
@@ -144,16 +144,16 @@ class Stage:
         response.raise_for_status()
 
 
-def staged(cluster: ControlPlane) -> Iterator[Stage]:
+def staged(cluster: ControlPlane) -> Iterator[RunningOperator]:
     """Yield the stage of one module. Afterwards, check that `replay` reproduces every decision of its tests."""
-    with closing(Stage(cluster)) as stage:
+    with closing(RunningOperator(cluster)) as stage:
         yield stage
         stage.operator.stop()
         result = CliRunner().invoke(app, ["replay", "-", "-o", "json"], input=stage.operator.log.read_text())
         assert result.exit_code == 0, result.stderr or [each for each in json.loads(result.stdout) if not each["same"]]
 
 
-def growing(stage: Stage, name: str, **spec: Any) -> Service:
+def growing(stage: RunningOperator, name: str, **spec: Any) -> Service:
     """Return a service that can grow from one pod of two workers to three of eight, without scale-in stabilization."""
     return stage.service(
         name,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from agentscaler.core.model.observation import SignalName
-from tests.support.signals.stage import NOW, Stage, collector, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, request
 
 TARGET = 10
 
@@ -90,7 +90,7 @@ CASES = [
 
 
 def brokers() -> str:
-    stage = Stage()
+    stage = StagedSeries()
 
     def gauge(name: str, value: float, last: float = 0.0, **labels: str) -> None:
         target = {"namespace": "agents", "job": "broker", "instance": "a", "cluster": "here"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from tests.support.signals.stage import PAST_SECONDS, Stage, pod_name
+from tests.support.signals.stage import PAST_SECONDS, StagedSeries, pod_name
 
 NEVER_BACK: Final = PAST_SECONDS
 ROLLED_SECONDS_AGO: Final = 360.0
@@ -19,13 +19,13 @@ def at(name: str, job: str = "agents") -> dict[str, str]:
     return {"namespace": "agents", "pod": name, "job": job, "instance": f"{job}-{name}"}
 
 
-def stage_silent_pod(stage: Stage, name: str, up_until: float | None) -> None:
+def stage_silent_pod(stage: StagedSeries, name: str, up_until: float | None) -> None:
     """Add a pod whose scrapes fail. They succeeded until `up_until` seconds ago, or never if that is None."""
     gone = NEVER_BACK if up_until is None else NEVER_BACK - up_until
     stage.series("up", at(name), lambda offset: 1.0 if up_until is not None and offset < gone else 0.0)
 
 
-def stage_restarted(stage: Stage, name: str) -> None:
+def stage_restarted(stage: StagedSeries, name: str) -> None:
     """Add a process that was killed a minute ago, so that its counter was reset."""
     stage.gauge("agent_inflight_requests", 1, at(name))
     restarted = PAST_SECONDS - 60
@@ -36,16 +36,16 @@ def stage_restarted(stage: Stage, name: str) -> None:
     )
 
 
-def stage_containers(stage: Stage) -> None:
+def stage_containers(stage: StagedSeries) -> None:
     """Add cAdvisor series. They have no staleness markers, so those of a dead pod last five more minutes."""
     for number, size, last in ((0, 3e8, 20.0), (1, 9e8, 120.0)):
         labels = {"namespace": "agents", "pod": pod("longgone", number), "job": "kubelet", "container": "agent"}
         stage.gauge("container_memory_working_set_bytes", size, labels, last)
 
 
-def pitfalls() -> Stage:
+def pitfalls() -> StagedSeries:
     """Return a stage with one workload for each pitfall."""
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent(pod("healthy"))
     stage.agent(pod("idle"), rate=0.0, in_flight=0)
     stage_silent_pod(stage, pod("dead"), up_until=400)

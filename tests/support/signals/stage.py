@@ -27,7 +27,7 @@ def pod_name(workload: str, template_hash: str = "7f9c6d8b5", number: int = 0) -
     return f"{workload}-{template_hash}-bcdf{letters[number]}"
 
 
-class Stage:
+class StagedSeries:
     """Collects series. Pass `text` to `Prometheus.backfill`."""
 
     def __init__(self, now: float = NOW) -> None:

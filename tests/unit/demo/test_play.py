@@ -13,7 +13,7 @@ from rich.console import Console
 from demo import __main__ as demo
 from demo.observed import Observations, Replicas
 from demo.plan import GOAL_TIMEOUT_SECONDS, Event, Goal, Phase
-from demo.stage import Stage
+from demo.stage import DemoComponents
 from demo.view import View
 
 
@@ -63,7 +63,7 @@ def rates_of(*phases: Phase) -> Sequence[float]:
     with Path("/dev/null").open("w") as nowhere:
         view = View(observed, Console(file=nowhere), operator_on=True)
         for number in range(len(phases)):
-            span = demo._run_phase(number, phases, cast("Stage", stage), observed, view, late_seconds=3.0)
+            span = demo._run_phase(number, phases, cast("DemoComponents", stage), observed, view, late_seconds=3.0)
             assert span.phase is phases[number]
             assert span.ended - span.began >= phases[number].seconds
     return stage.rates
@@ -88,7 +88,10 @@ def test_a_phase_waits_for_its_goal(
     now = clock.time()
     observed = Observations(sizes=[Replicas(0, 4, 4), Replicas(now + 40, 2 if scales_in else 4, 4)])
     view = View(observed, Console(file=StringIO()), operator_on=operator_on)
-    stage, phases = cast("Stage", Recorded(operator_on=operator_on)), (Phase("quiet", 10, 1, goal=Goal.SCALED_IN),)
+    stage, phases = (
+        cast("DemoComponents", Recorded(operator_on=operator_on)),
+        (Phase("quiet", 10, 1, goal=Goal.SCALED_IN),),
+    )
     span = demo._run_phase(0, phases, stage, observed, view, late_seconds=3.0)
     assert span.reached is reached
     assert span.ended - now == seconds

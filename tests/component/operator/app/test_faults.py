@@ -11,7 +11,7 @@ import pytest
 from harness.cluster import ControlPlane
 from harness.process import wait_until
 from tests.support.process.service import NAMESPACE
-from tests.support.process.stage import BUSY, Stage, growing, staged
+from tests.support.process.stage import BUSY, RunningOperator, growing, staged
 
 pytestmark = [
     pytest.mark.full,  # `make test` covers restarts and outages on a simulated clock, in operator/controller
@@ -23,11 +23,11 @@ MIN_LIFE_SECONDS, MAX_LIFE_SECONDS = 0.5, 3.0
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane) -> Iterator[Stage]:
+def stage(cluster: ControlPlane) -> Iterator[RunningOperator]:
     yield from staged(cluster)
 
 
-def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Stage) -> None:
+def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: RunningOperator) -> None:
     service = growing(stage, "spiky")
     service.until_serving()
     since = time.time()
@@ -52,7 +52,7 @@ def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Sta
     service.until(lambda: service.lowest("agent_worker_limit") > 2, "more workers applied")
 
 
-def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stage: Stage) -> None:
+def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stage: RunningOperator) -> None:
     service = growing(stage, "spiky")
     service.until_condition("Ready", "True")
     service.load(BUSY)

@@ -10,14 +10,14 @@ import yaml
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from tests.support.process.service import NAMESPACE, Json, Service, foreign, reference, template
-from tests.support.process.stage import Stage, staged
+from tests.support.process.stage import RunningOperator, staged
 
 MODES = {"client": (), "server": ("--server-side", "--field-manager=gitops")}
 TUNING = {"intervalSeconds": 5, "replicas": {"min": 2, "max": 2}, "workers": {"min": 3, "max": 3, "initial": 3}}
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane) -> Iterator[Stage]:
+def stage(cluster: ControlPlane) -> Iterator[RunningOperator]:
     yield from staged(cluster)
 
 
@@ -28,11 +28,11 @@ def manifests(mode: str) -> list[Json]:
     pod["spec"]["containers"][0]["volumeMounts"] = [{"name": "s", "mountPath": "/etc/agentscaler"}]
     workload = foreign(name, pod)
     del workload["spec"]["replicas"]
-    adopter = Stage.manifest(name, scaleTargetRef=reference(name), tuning=TUNING)
-    return [workload, adopter, Stage.manifest(f"{name}-owner", template=template(real=False), tuning=TUNING)]
+    adopter = RunningOperator.manifest(name, scaleTargetRef=reference(name), tuning=TUNING)
+    return [workload, adopter, RunningOperator.manifest(f"{name}-owner", template=template(real=False), tuning=TUNING)]
 
 
-def declared(stage: Stage, manifest: Json) -> Json:
+def declared(stage: RunningOperator, manifest: Json) -> Json:
     """Return the live object without the parts that GitOps tools do not compare."""
     resource = DEPLOYMENTS if manifest["kind"] == "Deployment" else AGENT_DEPLOYMENTS
     live = stage.cluster.get(resource.path(NAMESPACE, manifest["metadata"]["name"]))
@@ -47,7 +47,7 @@ def comparable(body: Json) -> Json:
 
 
 @pytest.fixture(scope="module")
-def created(stage: Stage) -> Iterator[dict[str, list[Json]]]:
+def created(stage: RunningOperator) -> Iterator[dict[str, list[Json]]]:
     """Apply the manifests in both ways, and yield the objects as they were created."""
     found = {}
     for mode, flags in MODES.items():
@@ -62,7 +62,9 @@ def created(stage: Stage) -> Iterator[dict[str, list[Json]]]:
 
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.full
-def test_reapplying_the_manifests_changes_nothing(stage: Stage, created: dict[str, list[Json]], mode: str) -> None:
+def test_reapplying_the_manifests_changes_nothing(
+    stage: RunningOperator, created: dict[str, list[Json]], mode: str
+) -> None:
     adopter, owner = (Service(stage, name, name) for name in (f"drift-{mode}", f"drift-{mode}-owner"))
     adopter.until_serving(2)
     adopter.until_condition("Delivered", "True", "Reported")

@@ -10,11 +10,11 @@ import pytest
 from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS
 from harness.cluster import ControlPlane
 from tests.support.process.service import NAMESPACE, Service, foreign, reference, template
-from tests.support.process.stage import Stage, staged
+from tests.support.process.stage import RunningOperator, staged
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane) -> Iterator[Stage]:
+def stage(cluster: ControlPlane) -> Iterator[RunningOperator]:
     yield from staged(cluster)
 
 
@@ -98,7 +98,7 @@ BY_NAME = {each.name: each for each in INPUTS}
 
 
 @pytest.fixture(scope="module")
-def bad(stage: Stage) -> dict[str, Service]:
+def bad(stage: RunningOperator) -> dict[str, Service]:
     """Create all invalid objects at once, with the objects that they need and one valid object."""
     cluster = stage.cluster
     metadata = {"name": "taken-settings", "namespace": NAMESPACE}
@@ -112,7 +112,7 @@ def bad(stage: Stage) -> dict[str, Service]:
     return {each.name: stage.service(each.name, **each.spec, tuning={"intervalSeconds": 5}) for each in INPUTS}
 
 
-def good_one(stage: Stage) -> Service:
+def good_one(stage: RunningOperator) -> Service:
     return stage.service("good", tuning={"intervalSeconds": 5, "workers": {"initial": 3}})
 
 
@@ -126,7 +126,7 @@ def test_invalid_input_sets_a_condition_with_a_remedy(bad: dict[str, Service], n
         assert bad[name].condition("Ready")["status"] == "False"
 
 
-def test_foreign_objects_are_not_modified(stage: Stage, bad: dict[str, Service]) -> None:
+def test_foreign_objects_are_not_modified(stage: RunningOperator, bad: dict[str, Service]) -> None:
     bad["taken"].until_condition("Stalled", "True", "NameTaken")
     bad["sidecar"].until_condition("Stalled", "True", "ContainerNotFound")
     stage.until_ticks()
@@ -136,7 +136,7 @@ def test_foreign_objects_are_not_modified(stage: Stage, bad: dict[str, Service])
         assert stage.cluster.request("GET", DEPLOYMENTS.path(NAMESPACE, name)).status_code == 404
 
 
-def test_valid_object_is_unaffected(stage: Stage, bad: dict[str, Service]) -> None:
+def test_valid_object_is_unaffected(stage: RunningOperator, bad: dict[str, Service]) -> None:
     for name, service in bad.items():
         service.until_condition(*BY_NAME[name].condition)
     good = good_one(stage)
@@ -147,7 +147,7 @@ def test_valid_object_is_unaffected(stage: Stage, bad: dict[str, Service]) -> No
 
 
 @pytest.mark.full
-def test_corrected_input_is_applied_without_a_restart(stage: Stage, bad: dict[str, Service]) -> None:
+def test_corrected_input_is_applied_without_a_restart(stage: RunningOperator, bad: dict[str, Service]) -> None:
     for name, service in bad.items():
         service.until_condition(*BY_NAME[name].condition)
         BY_NAME[name].fix(service)

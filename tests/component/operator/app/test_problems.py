@@ -7,16 +7,16 @@ from collections.abc import Iterator
 import pytest
 
 from harness.cluster import ControlPlane
-from tests.support.process.stage import Stage, staged
+from tests.support.process.stage import RunningOperator, staged
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane) -> Iterator[Stage]:
+def stage(cluster: ControlPlane) -> Iterator[RunningOperator]:
     yield from staged(cluster)
 
 
 @pytest.mark.full
-def test_overload_and_rate_limits_are_exported(stage: Stage) -> None:
+def test_overload_and_rate_limits_are_exported(stage: RunningOperator) -> None:
     service = stage.service(
         "capped",
         objectives={"queueWait": {"quantile": "0.95", "targetMilliseconds": 100}},

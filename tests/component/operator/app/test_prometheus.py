@@ -11,7 +11,7 @@ import pytest
 from harness.cluster import ControlPlane
 from tests.support.process.proxy import Fault
 from tests.support.process.service import Service
-from tests.support.process.stage import Stage, growing, staged
+from tests.support.process.stage import RunningOperator, growing, staged
 
 pytestmark = [
     pytest.mark.full,  # each fault has to last for more than a minute
@@ -28,12 +28,12 @@ LAST_TICK_SECONDS = 10.0
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane) -> Iterator[Stage]:
+def stage(cluster: ControlPlane) -> Iterator[RunningOperator]:
     yield from staged(cluster)
 
 
 @pytest.fixture
-def services(stage: Stage) -> Iterator[dict[Fault, Service]]:
+def services(stage: RunningOperator) -> Iterator[dict[Fault, Service]]:
     """One service for each fault, with more pods and workers than its minimum."""
     found = {fault: growing(stage, fault.value, prometheus=fault, replicas=2) for fault in REASONS}
     for service in found.values():
@@ -47,7 +47,7 @@ def services(stage: Stage) -> Iterator[dict[Fault, Service]]:
         service.delete()
 
 
-def decided_by_memory(stage: Stage, service: Service, since: float) -> Iterator[int]:
+def decided_by_memory(stage: RunningOperator, service: Service, since: float) -> Iterator[int]:
     """Yield the workers of each decision that was limited by fresh memory metrics."""
     for record in stage.records(service.name):
         decision, signals = record["decision"], record["observation"]["signals"]
@@ -56,7 +56,7 @@ def decided_by_memory(stage: Stage, service: Service, since: float) -> Iterator[
             yield decision["settings"]["workers"]
 
 
-def test_prometheus_faults_hold_capacity_until_they_end(stage: Stage, services: dict[Fault, Service]) -> None:
+def test_prometheus_faults_hold_capacity_until_they_end(stage: RunningOperator, services: dict[Fault, Service]) -> None:
     before = {fault: service.seen()[-1] for fault, service in services.items()}
     since = time.time()
     stage.proxy.break_all()
@@ -81,7 +81,7 @@ def test_prometheus_faults_hold_capacity_until_they_end(stage: Stage, services: 
     stage.operator.check()
 
 
-def test_only_a_lasting_failure_of_one_query_changes_ready(stage: Stage) -> None:
+def test_only_a_lasting_failure_of_one_query_changes_ready(stage: RunningOperator) -> None:
     service = growing(stage, "flaky", prometheus=Fault.CHOSEN)
     ready = service.until_condition("Ready", "True")
     load = '"inFlightMax"'

@@ -16,18 +16,18 @@ from agentscaler_cli.common.operator_records import overviews
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.process.service import NAMESPACE, Service
-from tests.support.process.stage import BUSY, Stage, growing, staged
+from tests.support.process.stage import BUSY, RunningOperator, growing, staged
 
 NAME = "spiky"
 
 
 @pytest.fixture(scope="module")
-def stage(cluster: ControlPlane) -> Iterator[Stage]:
+def stage(cluster: ControlPlane) -> Iterator[RunningOperator]:
     yield from staged(cluster)
 
 
 @pytest.fixture(scope="module")
-def service(stage: Stage) -> Service:
+def service(stage: RunningOperator) -> Service:
     made = growing(stage, NAME)
     made.until_serving()
     made.load(BUSY)
@@ -36,17 +36,17 @@ def service(stage: Stage) -> Service:
     return made
 
 
-def change_times(stage: Stage) -> list[float]:
+def change_times(stage: RunningOperator) -> list[float]:
     kept = [each["decision"] | {"now": each["now"]} for each in stage.records(NAME)]
     return [each["now"] for each in kept if each["current"] != each["settings"]]
 
 
-def invoke(stage: Stage, *arguments: str, text: str | None = None) -> Result:
+def invoke(stage: RunningOperator, *arguments: str, text: str | None = None) -> Result:
     url = ("--operator-url", f"http://127.0.0.1:{stage.port}", "--kubeconfig", str(stage.cluster.kubeconfig))
     return CliRunner().invoke(app, [*arguments, *(() if text is not None else url)], input=text)
 
 
-def test_every_logged_decision_is_reproduced(stage: Stage, service: Service) -> None:
+def test_every_logged_decision_is_reproduced(stage: RunningOperator, service: Service) -> None:
     assert service.name == NAME
     log = (stage.directory / "operator.log").read_text()
     result = invoke(stage, "replay", "-", "-o", "json", text=log)
@@ -56,7 +56,7 @@ def test_every_logged_decision_is_reproduced(stage: Stage, service: Service) -> 
     assert all(each["same"] for each in replayed)
 
 
-def test_history_lists_changes_in_order(stage: Stage, service: Service) -> None:
+def test_history_lists_changes_in_order(stage: RunningOperator, service: Service) -> None:
     assert service.name == NAME
     result = invoke(stage, "history", NAME, "-n", NAMESPACE, "-o", "json")
     assert result.exit_code == 0, result.output
@@ -66,7 +66,7 @@ def test_history_lists_changes_in_order(stage: Stage, service: Service) -> None:
     assert "operator" in {each["source"] for each in entries}
 
 
-def test_explain_json_output_can_be_replayed(stage: Stage, service: Service) -> None:
+def test_explain_json_output_can_be_replayed(stage: RunningOperator, service: Service) -> None:
     assert service.name == NAME
     record = invoke(stage, "explain", NAME, "-n", NAMESPACE, "-o", "json")
     assert record.exit_code == 0, record.output
@@ -76,7 +76,7 @@ def test_explain_json_output_can_be_replayed(stage: Stage, service: Service) -> 
 
 
 def test_status_watch_reads_the_current_load_from_the_operator(
-    stage: Stage, service: Service, monkeypatch: pytest.MonkeyPatch
+    stage: RunningOperator, service: Service, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(
         "agentscaler_cli.subcommands.inspection.status_watch.sleep", Mock(side_effect=KeyboardInterrupt)

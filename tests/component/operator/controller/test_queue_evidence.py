@@ -25,7 +25,7 @@ from agentscaler.kube.watch.store import project
 from tests.support.api.corpus import owned
 from tests.support.controller.status import DELIVERED, live
 from tests.support.effort import seeds
-from tests.support.signals.stage import NOW, Stage, collector
+from tests.support.signals.stage import NOW, StagedSeries, collector
 
 SEEDS = seeds(30)
 SECONDS, STEP_SECONDS, FIRST_FAULT = 1500, 15, 120
@@ -144,7 +144,7 @@ class Service:
 
 @pytest.mark.full
 async def test_no_busy_worker_is_removed_and_no_job_is_missed(prometheus):
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = STEP_SECONDS
     services = [Service(seed, stage) for seed in SEEDS]
     await asyncio.to_thread(prometheus.backfill, stage.text)

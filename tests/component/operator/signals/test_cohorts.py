@@ -22,7 +22,7 @@ from agentscaler.signals.query import moving_pods
 from agentscaler.signals.query.cohorts import LOG_SPEED
 from harness.prometheus import backfilled
 from tests.support.signals.fake import UID, Fake, Handler, answering
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -41,7 +41,7 @@ def steady(ago: float) -> float:
     return PAST - ago
 
 
-def add_pod(stage: Stage, pod: str, count: Count = steady, *, first: int = PAST, **extra: str) -> None:
+def add_pod(stage: StagedSeries, pod: str, count: Count = steady, *, first: int = PAST, **extra: str) -> None:
     """Add the counters of a pod. `count` gives its runs at level 2, by the seconds before `NOW`."""
     labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod, **extra}
 
@@ -60,7 +60,9 @@ def add_pod(stage: Stage, pod: str, count: Count = steady, *, first: int = PAST,
             add(f"agent_cohort_{name}_total", lambda runs, factor=factor: factor * runs, concurrency=str(level))
 
 
-def add_quick_pod(stage: Stage, pod: str, count: Count = steady, level: str = "2", **changed: float | None) -> None:
+def add_quick_pod(
+    stage: StagedSeries, pod: str, count: Count = steady, level: str = "2", **changed: float | None
+) -> None:
     """Add a pod with two runs per second, of which one is quick. `changed` replaces or drops what that run adds."""
     labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
     stage.gauge("up", 1, labels, first=PAST)
@@ -77,7 +79,7 @@ def add_quick_pod(stage: Stage, pod: str, count: Count = steady, level: str = "2
                 )
 
 
-def add_calls(stage: Stage, pod: str, level: int, count: Count = steady) -> None:
+def add_calls(stage: StagedSeries, pod: str, level: int, count: Count = steady) -> None:
     """Add the counters of a level at which the pod has one open call."""
     labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod, "concurrency": str(level)}
     for name, factor in (("run", level), ("call", 1)):
@@ -89,7 +91,7 @@ def add_calls(stage: Stage, pod: str, level: int, count: Count = steady) -> None
         )
 
 
-def add_runs(stage: Stage, pod: str, level: int, count: Count = steady, log_speed: float = 0.0) -> None:
+def add_runs(stage: StagedSeries, pod: str, level: int, count: Count = steady, log_speed: float = 0.0) -> None:
     """Add a pod that has runs at one level only. With the speed 1, they move no other counter."""
     labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
     stage.gauge("up", 1, labels, first=PAST)
@@ -102,7 +104,7 @@ def add_runs(stage: Stage, pod: str, level: int, count: Count = steady, log_spee
         )
 
 
-def add_first_run(stage: Stage, workload: str, metric: str) -> None:
+def add_first_run(stage: StagedSeries, workload: str, metric: str) -> None:
     """Add a pod whose last scrape of the window shows its first run, in `metric` and in the open calls."""
     pod = pod_name(workload)
     add_runs(stage, pod, 1, lambda _: 0)
@@ -134,7 +136,7 @@ SPOILED: Final[dict[str, Count]] = {
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     for workload in ("two", "doubled", "copied", "invalid", *SPOILED):
         add_pod(stage, pod_name(workload))
     add_pod(stage, pod_name("two", number=1))

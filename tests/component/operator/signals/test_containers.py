@@ -11,7 +11,7 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.query.containers import MAX_NAMES
 from harness.prometheus import backfilled
 from tests.support.signals.pitfalls import pod
-from tests.support.signals.stage import NOW, Stage, collector, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -19,7 +19,7 @@ GIBIBYTE = 2.0**30
 SANDBOXES = ("zeros", "absent", "unlabeled")
 
 
-def stage_containers(stage: Stage, name: str, renamed: str = "", **sizes: float) -> None:
+def stage_containers(stage: StagedSeries, name: str, renamed: str = "", **sizes: float) -> None:
     """Add the kubelet's series of one pod: memory for each container, and one core per GiB."""
     for container, size in sizes.items():
         labels = {"namespace": "agents", "pod": name, "job": "kubelet", "instance": "node"}
@@ -30,14 +30,14 @@ def stage_containers(stage: Stage, name: str, renamed: str = "", **sizes: float)
         stage.counter("container_cpu_usage_seconds_total", size, labels)
 
 
-def stage_cgroup(stage: Stage, name: str, size: float, **more: str) -> None:
+def stage_cgroup(stage: StagedSeries, name: str, size: float, **more: str) -> None:
     """Add series without a container name, which by default are those of the whole pod."""
     labels = {"namespace": "agents", "pod": name, "job": "kubelet", "instance": "node", **more}
     stage.gauge("container_memory_working_set_bytes", size * GIBIBYTE, labels)
     stage.counter("container_cpu_usage_seconds_total", size, labels)
 
 
-def stage_sandboxes(stage: Stage) -> None:
+def stage_sandboxes(stage: StagedSeries) -> None:
     for workload in SANDBOXES:
         stage.agent(pod(workload))
         stage_cgroup(stage, pod(workload), 0.75)
@@ -50,7 +50,7 @@ def stage_sandboxes(stage: Stage) -> None:
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     for number, size in enumerate((0.2, 0.4)):
         stage.agent(pod("beside", number))
         stage_containers(stage, pod("beside", number), agent=size, vectors=2.0, POD=0.001)

@@ -17,7 +17,7 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.client.credentials import lacking
 from agentscaler.signals.collector import Collector
 from tests.support.signals.credentials_stage import OTHER_PASSWORD, PASSWORD, Authority, Clock, Demanding, Guarded
-from tests.support.signals.stage import NOW, Stage, collector, request, server
+from tests.support.signals.stage import NOW, StagedSeries, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -28,7 +28,7 @@ IN_FLIGHT = 5.0
 @pytest.fixture
 def guarded(tmp_path: Path) -> Iterator[Guarded]:
     made = Guarded(tmp_path)
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent("researcher-5d9c7b-bcdfg", in_flight=IN_FLIGHT)
     try:
         made.prometheus.backfill(stage.text)

@@ -17,7 +17,7 @@ from agentscaler.signals.delays import TOO_LATE
 from agentscaler.signals.query.request import Override
 from harness import tools
 from harness.prometheus import Prometheus
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("delays")
 
@@ -54,7 +54,7 @@ class Seen:
 
 def samples(name: str) -> list[tuple[float, str]]:
     """Return the samples of a service, each with the time of its arrival."""
-    (pods, arrival), stage = SERVICES[name], Stage()
+    (pods, arrival), stage = SERVICES[name], StagedSeries()
     stage.step_seconds = INTERVAL
     for number in range(pods):
         pod, first = pod_name(name, number=number), 600 - 3 * number

@@ -13,7 +13,7 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES, REMEMBERED_SECONDS, Departures
 from harness.prometheus import backfilled
 from tests.support.signals.pitfalls import pod, stage_silent_pod
-from tests.support.signals.stage import NOW, Stage, collector, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -23,7 +23,7 @@ BEFORE: Final = NO_DEPARTURES.after(dict.fromkeys((STAYING, DRAINING, SILENT), F
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent(STAYING, in_flight=6)
     stage.agent(DRAINING, in_flight=2)
     stage_silent_pod(stage, SILENT, up_until=20)

@@ -18,7 +18,7 @@ from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import SignalRequest
 from harness.prometheus import Prometheus
 from tests.support.signals.proxies import Form, in_front_of
-from tests.support.signals.stage import NOW, Stage, collector, request, server
+from tests.support.signals.stage import NOW, StagedSeries, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -31,7 +31,7 @@ TEMPLATES = (
 
 
 async def broker(prometheus: Prometheus) -> Collector:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent("reader-5d9c7b-bcdfg")
     for namespace, queue, messages in (
         ("agents", "in", 120),

@@ -23,7 +23,7 @@ from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.plan import MAX_QUERIES
 from harness.prometheus import Prometheus
 from tests.support.signals.fake import UID, Clock, Fake, answering, assert_unknown, envelope, once, seen_by
-from tests.support.signals.stage import NOW, Stage, collector, request, server
+from tests.support.signals.stage import NOW, StagedSeries, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -230,7 +230,7 @@ async def test_failing_server_does_not_affect_objects_of_another(fake: Fake) -> 
 
 
 async def test_signals_recover_after_a_prometheus_restart(prometheus: Prometheus) -> None:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent("researcher-5d9c7b-bcdfg", in_flight=5)
     prometheus.backfill(stage.text)
     clock = Clock()

@@ -13,7 +13,7 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.signals.query.plan import MAX_QUERIES, plan
 from agentscaler.signals.query.request import Override
 from harness.prometheus import Prometheus, backfilled
-from tests.support.signals.stage import NOW, Stage, collector, request, server
+from tests.support.signals.stage import NOW, StagedSeries, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -24,14 +24,14 @@ def labels(workload: str, **more: str) -> dict[str, str]:
     return {"namespace": "agents", "pod": f"{workload}-5d9c7b-bcdfg", "job": "agents", "instance": workload, **more}
 
 
-def client_metrics(stage: Stage, at: Mapping[str, str]) -> None:
+def client_metrics(stage: StagedSeries, at: Mapping[str, str]) -> None:
     """Add the metrics that a client library exports in addition to the framework's."""
     stage.gauge("up", 1, at)
     stage.gauge("agent_inflight_requests", 5, at)
     stage.gauge("agent_tuning_applied_generation", 3, at)
 
 
-def aiecs(stage: Stage, workload: str, *, client: bool = True) -> None:
+def aiecs(stage: StagedSeries, workload: str, *, client: bool = True) -> None:
     at = labels(workload)
     if client:
         client_metrics(stage, at)
@@ -43,7 +43,7 @@ def aiecs(stage: Stage, workload: str, *, client: bool = True) -> None:
     stage.counter("execute_success_total", 0.8, {**at, "task_type": "search"})
 
 
-def agentflow(stage: Stage, workload: str) -> None:
+def agentflow(stage: StagedSeries, workload: str) -> None:
     at = labels(workload)
     client_metrics(stage, at)
     for status, rate in (("success", 1.98), ("error", 0.02)):
@@ -60,7 +60,7 @@ def agentflow(stage: Stage, workload: str) -> None:
 
 @pytest.fixture(scope="module")
 def prometheus_of_frameworks() -> Iterator[Prometheus]:
-    stage = Stage()
+    stage = StagedSeries()
     aiecs(stage, "librarian")
     aiecs(stage, "bare", client=False)
     stage.gauge("up", 1, labels("silent"))

@@ -12,7 +12,7 @@ from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query.request import Override
 from harness.prometheus import backfilled
 from tests.support.signals.expected import WITHOUT_GATE
-from tests.support.signals.stage import NOW, PAST_SECONDS, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, PAST_SECONDS, StagedSeries, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
 
@@ -26,7 +26,7 @@ def changed(before: float, after: float, seconds_ago: float = 200) -> Callable[[
     return lambda offset: before if offset < PAST_SECONDS - seconds_ago else after
 
 
-def add_waiting_pods(stage: Stage) -> None:
+def add_waiting_pods(stage: StagedSeries) -> None:
     """Add pods whose scrapes wait 2 s and 0 s, with a quick sidecar each, and a pod that is gone."""
     for number, (rate, seconds) in enumerate(((2.0, changed(0.5, 2.5)), (1.0, changed(0.1, 0.1)))):
         for job in ("agents", "again"):
@@ -38,7 +38,7 @@ def add_waiting_pods(stage: Stage) -> None:
     stage.series("scrape_duration_seconds", labels("waits", 2), changed(0, 9), last=60)
 
 
-def add_failing_scrapes(stage: Stage) -> None:
+def add_failing_scrapes(stage: StagedSeries) -> None:
     targets = [
         (labels("silent", 0), changed(1, 0), changed(0, 10)),
         (labels("silent", 1), changed(0, 0), changed(10, 10)),
@@ -55,7 +55,7 @@ def add_failing_scrapes(stage: Stage) -> None:
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     add_waiting_pods(stage)
     add_failing_scrapes(stage)
     stage.agent(pod_name("untimed"))

@@ -19,7 +19,7 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.query.request import Override, SignalRequest
 from harness.process import WAIT_TIMEOUT_SECONDS
 from harness.prometheus import Prometheus
-from tests.support.signals.stage import NOW, Stage, collector, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -43,8 +43,8 @@ async def observed(signals_url: str, wanted: SignalRequest, condition: Condition
         await asyncio.sleep(0.5)
 
 
-def saturated(labels: dict[str, str]) -> Stage:
-    stage = Stage()
+def saturated(labels: dict[str, str]) -> StagedSeries:
+    stage = StagedSeries()
     stage.gauge("agent_inflight_requests", 1, labels)
     stage.counter("agent_requests_total", 1.0, {**labels, "status": "success"})
     stage.histogram("agent_request_duration_seconds", 1.0, GUIDE_BUCKETS, 47.0, {**labels, "status": "success"})
@@ -86,7 +86,7 @@ async def test_a_quantile_inside_the_buckets_is_not_saturated(prometheus: Promet
 
 
 async def latency_of(prometheus: Prometheus, shares: dict[float, float], target_seconds: float) -> Observation:
-    stage = Stage()
+    stage = StagedSeries()
     stage.gauge("agent_inflight_requests", 1, LABELS)
     stage.counter("agent_requests_total", 1.0, {**LABELS, "status": "success"})
     stage.histogram("agent_request_duration_seconds", 1.0, shares, 2.0, {**LABELS, "status": "success"})
@@ -147,7 +147,7 @@ async def test_objective_inside_a_narrow_bucket_is_evaluated(prometheus: Prometh
 async def test_the_share_of_late_runs_is_exact_where_a_bucket_ends_at_the_objective(
     prometheus: Prometheus, target: float, late: float | None
 ) -> None:
-    stage = Stage()
+    stage = StagedSeries()
     for pod, rate in (("bcdfg", 1.0), ("fghjk", 3.0)):
         labels = {**LABELS, "pod": f"researcher-5d9c7b-{pod}", "instance": pod}
         stage.gauge("agent_inflight_requests", 1, labels)

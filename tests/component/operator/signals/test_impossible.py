@@ -21,7 +21,7 @@ from agentscaler.signals.evaluation.cross_checks import JUMPING_COUNTERS, LEAKIN
 from agentscaler.signals.evaluation.departures import NO_DEPARTURES
 from agentscaler.signals.query.request import Override, SignalRequest
 from harness.prometheus import backfilled
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
 
@@ -38,7 +38,9 @@ def always(value: float) -> Curve:
     return lambda _: value
 
 
-def export(stage: Stage, workload: str, count: Curve, total: Curve, active: Curve, *, up: Curve) -> dict[str, str]:
+def export(
+    stage: StagedSeries, workload: str, count: Curve, total: Curve, active: Curve, *, up: Curve
+) -> dict[str, str]:
     """Add one pod's series. Every run is in the bucket up to 30 s. Return the labels of the target."""
     pod = pod_name(workload)
     target = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
@@ -55,11 +57,11 @@ def export(stage: Stage, workload: str, count: Curve, total: Curve, active: Curv
     return target
 
 
-def add_counter(stage: Stage, workload: str, count: Curve, up: Curve | None = None) -> dict[str, str]:
+def add_counter(stage: StagedSeries, workload: str, count: Curve, up: Curve | None = None) -> dict[str, str]:
     return export(stage, workload, count, lambda at: 10 * count(at), always(10), up=up or always(1))
 
 
-def add_counters(stage: Stage) -> None:
+def add_counters(stage: StagedSeries) -> None:
     """Add pods with several processes, and pods that restart."""
     # In the first two, the second process answers only the scrape at 1200 s.
     add_counter(stage, "balanced", lambda at: at / 2 - 20 * (at == 1200))
@@ -78,7 +80,7 @@ def add_counters(stage: Stage) -> None:
 
 
 def add_runs(
-    stage: Stage,
+    stage: StagedSeries,
     workload: str,
     rate: Callable[[float], float],
     end_of: Callable[[float, float, random.Random], float] = lambda start, seconds, _: start + seconds,
@@ -111,7 +113,7 @@ def hanging(share: float, minutes: float) -> Callable[[float, float, random.Rand
     )
 
 
-def add_gauges(stage: Stage) -> None:
+def add_gauges(stage: StagedSeries) -> None:
     """Add a gauge that leaks, and gauges that are high for honest reasons."""
     add_runs(stage, "leaking", lambda at: 2.0 * (at < 1620), leak=0.03)
     add_runs(stage, "steady", always(5))
@@ -125,7 +127,7 @@ def add_gauges(stage: Stage) -> None:
     add_runs(stage, "rarely-hanging", always(2), hanging(0.1, minutes=8))
 
 
-def add_timers(stage: Stage) -> None:
+def add_timers(stage: StagedSeries) -> None:
     export(stage, "streaming", lambda at: 3 * at, lambda at: 0.006 * at, always(0), up=always(1))
     export(stage, "rarely-used", lambda at: at // 100, lambda at: 0.002 * (at // 100), always(0), up=always(1))
     export(stage, "quick", lambda at: 3 * at, lambda at: 0.6 * at, always(1), up=always(1))
@@ -148,7 +150,7 @@ MAPPED = (Override("duration", histogram(HISTOGRAM, POST)), Override("requests",
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = SCRAPE_SECONDS
     for add in (add_counters, add_gauges, add_timers):
         add(stage)

@@ -19,7 +19,7 @@ from agentscaler.policy.resolve import resolve
 from agentscaler.signals.query.request import Override
 from harness.prometheus import Prometheus, backfilled
 from tests.support.api.corpus import owned
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -33,7 +33,9 @@ def at(workload: str, number: int = 0, **more: str) -> dict[str, str]:
     return {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod, **more}
 
 
-def http(stage: Stage, workload: str, *, old: bool, unit: str, active: str = "http_server_active_requests") -> None:
+def http(
+    stage: StagedSeries, workload: str, *, old: bool, unit: str, active: str = "http_server_active_requests"
+) -> None:
     """Add two pods with 2 runs/s in total, 6 s per run and 10 % errors, and their health probes."""
     method, code = (OLD, "http_status_code") if old else (NEW, "http_response_status_code")
     name = f"http_server_duration_{unit}" if old else f"http_server_request_duration_{unit}"
@@ -49,7 +51,7 @@ def http(stage: Stage, workload: str, *, old: bool, unit: str, active: str = "ht
     stage.gauge(active, 13, {**at(workload), method: "POST"})  # the other pod has not served a run yet
 
 
-def node(stage: Stage, workload: str, *, old: bool) -> None:
+def node(stage: StagedSeries, workload: str, *, old: bool) -> None:
     """One pod with JavaScript's Prometheus exporter, which adds no unit: 2 runs a second that take 6 s each."""
     method, code = (OLD, "http_status_code") if old else (NEW, "http_response_status_code")
     name, scale = ("http_server_duration", 1000.0) if old else ("http_server_request_duration", 1.0)
@@ -58,7 +60,7 @@ def node(stage: Stage, workload: str, *, old: bool) -> None:
     stage.histogram(name, 2.0, shares, 6.0 * scale, {**at(workload), method: "POST", code: "200"})
 
 
-def agents(stage: Stage, workload: str, unit: str, *, workflow: bool) -> None:
+def agents(stage: StagedSeries, workload: str, unit: str, *, workflow: bool) -> None:
     """Add a workflow of two agents, or a single agent, with 0.5 runs/s of 40 s each."""
     here = at(workload)
     stage.gauge("up", 1, here)
@@ -81,7 +83,7 @@ def agents(stage: Stage, workload: str, unit: str, *, workflow: bool) -> None:
         stage.histogram(f"gen_ai_client_operation_duration_{unit}", rate, SHARES, 5.0, call)
 
 
-def langgraph(stage: Stage, workload: str, *, internal: bool, pending: bool = True) -> None:
+def langgraph(stage: StagedSeries, workload: str, *, internal: bool, pending: bool = True) -> None:
     """Add two pods of 10 workers. If `pending`, both report the same shared queue of 7 runs."""
     for number in (0, 1):
         here = at(workload, number, otel_scope_name="lsd_langgraph_api")
@@ -97,7 +99,7 @@ def langgraph(stage: Stage, workload: str, *, internal: bool, pending: bool = Tr
 
 @pytest.fixture(scope="module")
 def instrumented() -> Iterator[Prometheus]:
-    stage = Stage()
+    stage = StagedSeries()
     http(stage, "stable", old=False, unit="seconds")
     http(stage, "usual", old=True, unit="milliseconds")
     http(stage, "short", old=False, unit="s", active="http_server_active_requests__request_")

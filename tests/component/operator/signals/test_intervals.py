@@ -27,7 +27,7 @@ from harness.prometheus import backfilled
 from tests.support.effort import sampled
 from tests.support.signals.fake import Clock
 from tests.support.signals.proxies import VictoriaMetrics, in_front_of
-from tests.support.signals.stage import NOW, PAST_SECONDS, Stage, pod_name, request, server
+from tests.support.signals.stage import NOW, PAST_SECONDS, StagedSeries, pod_name, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -43,7 +43,7 @@ def labels(workload: str, number: int = 0) -> dict[str, str]:
     return {"namespace": "agents", "pod": name, "job": "agents", "instance": name}
 
 
-def stage_burst(stage: Stage, workload: str) -> None:
+def stage_burst(stage: StagedSeries, workload: str) -> None:
     """Stage two pods with 1 run each, and 20 each during the burst. A run takes 5 s."""
 
     def running(offset: float) -> float:
@@ -61,8 +61,8 @@ def stage_burst(stage: Stage, workload: str) -> None:
         stage.series("agent_requests_total", {**at, "status": "success"}, ended, **long)
 
 
-def staged() -> Stage:
-    stage = Stage()
+def staged() -> StagedSeries:
+    stage = StagedSeries()
     for seconds in (*INTERVALS, 240):
         stage.step_seconds = seconds
         stage.agent(pod_name(f"every-{seconds}"))

@@ -11,7 +11,7 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.signals.query import batches
 from agentscaler.signals.query.plan import MAX_QUERIES
 from harness.prometheus import backfilled
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -21,7 +21,7 @@ STATEFUL_SET = request("web", uid="set", pods="web-[0-9]+")
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent(pod_name("web"), in_flight=1, first=660)
     stage.agent("web-0", in_flight=10, first=660)
     stage.agent("web-1", in_flight=20, first=660)

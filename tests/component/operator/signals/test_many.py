@@ -12,7 +12,7 @@ from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.signals.query.plan import MAX_QUERIES
 from agentscaler.signals.query.request import Override
 from harness.prometheus import Prometheus
-from tests.support.signals.stage import NOW, Stage, collector, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -20,7 +20,7 @@ SOME = (0, 1, 499, 998, 999)
 
 
 async def test_a_thousand_objects_cost_no_more_queries_than_one(prometheus: Prometheus) -> None:
-    stage = Stage()
+    stage = StagedSeries()
     for number in SOME:
         stage.agent(f"w{number}-5d9c7b-bcdfg", namespace=f"team-{number % 7}", in_flight=number, rate=1 + number / 10)
     await asyncio.to_thread(prometheus.backfill, stage.text)
@@ -41,7 +41,7 @@ async def test_a_thousand_objects_cost_no_more_queries_than_one(prometheus: Prom
 
 
 async def test_queries_over_the_budget_fail_only_for_the_objects_that_need_them(prometheus: Prometheus) -> None:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent("usual-5d9c7b-bcdfg")
     await asyncio.to_thread(prometheus.backfill, stage.text)
     requests = [request("usual", window_seconds=window) for window in (120,)]
@@ -71,7 +71,7 @@ async def test_queries_over_the_budget_fail_only_for_the_objects_that_need_them(
 
 
 async def test_history_matches_what_live_passes_would_have_observed(prometheus: Prometheus) -> None:
-    stage = Stage()
+    stage = StagedSeries()
     at = {"namespace": "agents", "pod": "researcher-5d9c7b-bcdfg", "job": "agents", "instance": "a"}
     ok = {**at, "status": "success"}
     # The load rises by 1 each minute. The series have a gap from 300 s to 200 s before now.
@@ -99,7 +99,7 @@ async def test_history_matches_what_live_passes_would_have_observed(prometheus: 
 
 
 async def test_history_includes_gaps_but_not_the_time_before_the_first_sample(prometheus: Prometheus) -> None:
-    stage = Stage()
+    stage = StagedSeries()
     at = {"namespace": "agents", "pod": "young-5d9c7b-bcdfg", "job": "agents", "instance": "young"}
     stage.series("agent_inflight_requests", at, lambda o: None if o < 750 or 900 < o < 1050 else 3.0)
     await asyncio.to_thread(prometheus.backfill, stage.text)

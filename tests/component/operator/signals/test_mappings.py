@@ -20,7 +20,7 @@ from agentscaler.signals.query.request import overrides_of
 from harness.prometheus import Prometheus, backfilled
 from tests.support import ROOT
 from tests.support.api.corpus import owned
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -30,7 +30,13 @@ USUAL, SLOW = {10.0: 0.0, 30.0: 1.0, 60.0: 1.0}, {10.0: 0.0, 30.0: 0.0, 60.0: 0.
 
 
 def export(
-    stage: Stage, library: str, at: Mapping[str, str], rates: Mapping[str, float], mean: float, *, grouped: bool = True
+    stage: StagedSeries,
+    library: str,
+    at: Mapping[str, str],
+    rates: Mapping[str, float],
+    mean: float,
+    *,
+    grouped: bool = True,
 ) -> None:
     """Add a pod's runs, with a rate for each status code, and other requests that must not count."""
     runs, quick = USUAL if mean < 30 else SLOW, dict.fromkeys(USUAL, 1.0)
@@ -70,7 +76,7 @@ def export(
 
 @pytest.fixture(scope="module")
 def services() -> Iterator[Prometheus]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = 15
     for library in SPECS:
         for case, mean in (("healthy", 20.0), ("failing", 20.0), ("slow", 100.0)):

@@ -16,7 +16,7 @@ from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.silence import Silence
 from agentscaler.signals.query.request import SignalRequest, overrides_of
 from harness.prometheus import backfilled
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
 
@@ -38,7 +38,7 @@ def target(workload: str, number: int = 0, job: str = "agents") -> dict[str, str
     return {"namespace": "agents", "pod": pod, "job": job, "instance": f"{job}-{pod}"}
 
 
-def add_new_pod(stage: Stage, workload: str, *, probes: bool = False) -> dict[str, str]:
+def add_new_pod(stage: StagedSeries, workload: str, *, probes: bool = False) -> dict[str, str]:
     at = target(workload)
     stage.gauge("up", 1, at, first=RELEASED)
     if probes:
@@ -46,7 +46,7 @@ def add_new_pod(stage: Stage, workload: str, *, probes: bool = False) -> dict[st
     return at
 
 
-def add_old_pod(stage: Stage, workload: str, *, is_busy: bool) -> None:
+def add_old_pod(stage: StagedSeries, workload: str, *, is_busy: bool) -> None:
     """Add a pod that has served runs. Without staleness markers, its series linger for five minutes."""
     at = target(workload, 1)
     stage.gauge("up", 1, at, last=RELEASED)
@@ -56,7 +56,7 @@ def add_old_pod(stage: Stage, workload: str, *, is_busy: bool) -> None:
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = 15
     add_new_pod(stage, "new")
     add_new_pod(stage, "probed", probes=True)

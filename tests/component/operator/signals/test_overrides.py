@@ -19,7 +19,7 @@ from agentscaler.signals.query.request import Override
 from harness.process import REQUEST_SECONDS
 from harness.prometheus import Prometheus, backfilled
 from tests.support.effort import examples
-from tests.support.signals.stage import NOW, Stage, collector, request, server
+from tests.support.signals.stage import NOW, StagedSeries, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -31,7 +31,7 @@ REFUSED = Override("in_flight", Metric("my_busy", MetricKind.GAUGE, (("pool", "~
 
 @pytest.fixture(scope="module")
 def prometheus_with_own_metrics() -> Iterator[Prometheus]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent("usual-5d9c7b-bcdfg")
     stage.agent("old-5d9c7b-bcdfg")
     stage.agent(LABELS["pod"])

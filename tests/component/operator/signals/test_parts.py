@@ -24,7 +24,7 @@ from agentscaler.tasks import slots
 from harness.prometheus import backfilled
 from tests.support.signals.fake import UID, Clock
 from tests.support.signals.proxies import in_front_of
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request, server
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -38,7 +38,7 @@ WITHOUT_CHECKS = 1
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent(pod_name("researcher"), in_flight=5)
     for team in TEAMS:
         stage.agent(pod_name("researcher"), team, in_flight=7, first=300)

@@ -10,7 +10,7 @@ from agentscaler.catalog.metrics import counter, histogram
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.query.request import Override
 from harness.prometheus import backfilled
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
 
@@ -37,7 +37,7 @@ def add(stage, name, labels, kinds, unit=1):
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = 15
     for workload, kinds in SERVICES.items():
         pod = pod_name(workload)

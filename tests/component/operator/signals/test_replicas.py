@@ -10,7 +10,7 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Observation, SignalName
 from harness.prometheus import backfilled
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -26,7 +26,7 @@ TEMPLATES: Final = (("queue", '{__name__=~"messages_ready|messages_unacked", que
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     for workload, copies in COPIES.items():
         for copy in copies:
             for number in range(2):

@@ -20,7 +20,7 @@ from harness import tools
 from harness.prometheus import Prometheus
 from tests.support.chart.helm import CHART, RELEASE, Helm, of
 from tests.support.signals.proxies import in_front_of
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -40,7 +40,7 @@ def promtool(*args):
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent(pod_name("researcher"), rate=2.0, errors=0.1, in_flight=6)
     stage.agent(pod_name("researcher", number=1), rate=1.0, errors=0.4, in_flight=4)
     stage.agent(pod_name("idle"), rate=0.0, in_flight=0)

@@ -19,7 +19,7 @@ from harness.prometheus import Prometheus, backfilled
 from tests.support.signals.expected import EXPECTED, PODS
 from tests.support.signals.fake import Clock
 from tests.support.signals.proxies import VictoriaMetrics, in_front_of, tenancy
-from tests.support.signals.stage import Stage, collector, request, server
+from tests.support.signals.stage import StagedSeries, collector, request, server
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -35,7 +35,7 @@ def began() -> float:
 @pytest.fixture(scope="module")
 def upstream(began: float) -> Iterator[str]:
     """A Prometheus whose series end at the start of these tests, so that a server's evaluation delay matters."""
-    stage = Stage(began)
+    stage = StagedSeries(began)
     stage.agent(PODS[0], rate=2.0, errors=0.1, in_flight=6)
     stage.agent(PODS[1], rate=1.0, errors=0.4, in_flight=4)
     with backfilled(stage.text) as prometheus:

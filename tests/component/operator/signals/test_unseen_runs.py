@@ -13,7 +13,7 @@ from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.evaluation.cross_checks import OTHER_METHOD, UNBOUNDED_LABEL
 from agentscaler.signals.query.request import Override
 from harness.prometheus import backfilled
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = pytest.mark.xdist_group("servers")
 
@@ -35,7 +35,7 @@ def add_route(stage, workload, route, count, run_seconds):
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.step_seconds = 15
     for workload in ("streams", "notified", "threads", "created", "busy", "quiet", "routes"):
         pod = pod_name(workload)

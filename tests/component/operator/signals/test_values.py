@@ -11,7 +11,7 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.signals.evaluation.derived import SESSION_RUNS
 from harness.prometheus import backfilled
 from tests.support.signals.expected import EXPECTED, PODS, WITHOUT_GATE
-from tests.support.signals.stage import NOW, Stage, collector, pod_name, request
+from tests.support.signals.stage import NOW, StagedSeries, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
@@ -21,7 +21,7 @@ LIMITS = {"some": (12, None, 10), "none": (None, None, None)}
 
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
-    stage = Stage()
+    stage = StagedSeries()
     stage.agent(PODS[0], rate=2.0, errors=0.1, in_flight=6)
     stage.agent(PODS[1], rate=1.0, errors=0.4, in_flight=4)
     for pod, size in zip(PODS, (4e8, 2e8), strict=True):
