@@ -3,8 +3,9 @@
 The control loop in `controller/loop.py` reads the store, so that one pass can decide many objects together.
 
 There are no timers, daemons, indexes, finalizers or change handlers, because each costs CPU permanently or writes to
-every object. With 5,000 objects, an index takes 122 s of CPU at startup, timers take 9 % of a core permanently, and a
-finalizer is one write per object. These events take 3.4 s once.
+every object. An index costs CPU at each start, a timer runs for each object even while nothing changes, and a finalizer
+is one write per object. Recording an event costs CPU only when an object is listed or changes. `make bench-scale`
+measures the operator with many objects.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Starts a pod of the version that worked before sleep, if the template of an adopted Deployment has changed since.
 
-The operator never edits an adopted template, so it scales up the old ReplicaSet. The Deployment controller then sees an
-ordinary rolling update: it keeps the old pod until a new one is available, and removes it afterwards.
+An adopted template belongs to the user, so the operator cannot revert it. It scales up the old ReplicaSet instead. The
+Deployment controller then sees an ordinary rolling update: it keeps the old pod until a new one is available, and
+removes it afterwards.
 """
 
 from __future__ import annotations

@@ -3,10 +3,11 @@
 When the memory of a pod stops growing, `detection` usually concludes that there was no leak. It then records that
 memory as the *plateau*. This module recognizes the exception.
 
-A runtime with a heap limit of its own, such as .NET or the JVM, is never OOMKilled. Its memory stops growing below the
-container's limit, and its allocations fail while its health check still responds. The memory at which that happens is
-the *memory ceiling*. It has nothing to do with the concurrency ceiling. So if memory stops growing and runs fail at the
-same time, the leak is confirmed, and the operator can replace later pods before they get that far.
+A runtime with a heap limit of its own, such as .NET or the JVM, can leak without being OOMKilled. If the heap and
+the memory outside it fit into the container's limit, its memory stops growing below that limit. Its allocations then
+fail while its health check still responds. The memory at which that happens is the *memory ceiling*. It has nothing to
+do with the concurrency ceiling. So if memory stops growing and runs fail at the same time, the leak is confirmed, and
+the operator can replace later pods before they get that far.
 
 The history of the largest pod's memory is a list of *marks* (see `climb`). Each has the pod's lowest memory during a
 few minutes (`held_bytes`), and is 2.5 % of the limit above the previous one. `usable` is the container's limit, less
