@@ -85,7 +85,7 @@ def contestant(text: str) -> Contestant:
     return Contestant(text, lambda _: policies.make(kind, **parameters))
 
 
-def product(name: str, manifest: core.Policy, epoch: float = EPOCH) -> Contestant:
+def operator_contestant(name: str, manifest: core.Policy, epoch: float = EPOCH) -> Contestant:
     """Return the operator with a user's policy. `epoch` is the Unix time at which the trace starts.
 
     External demand is switched off. Traces do not contain it, and an unknown demand would block every scale-in.

@@ -19,7 +19,7 @@ from agentscaler_cli.common.formatting import clock
 from agentscaler_cli.common.manifest import read_manifest, spec_of
 from agentscaler_cli.simulate.backtest import History, Span, fit_model, judged, max_requests, together, trace
 from agentscaler_cli.simulate.baselines.hpa import Hpa
-from agentscaler_cli.simulate.compare import Contestant, compare, product
+from agentscaler_cli.simulate.compare import Contestant, compare, operator_contestant
 from agentscaler_cli.simulate.engine.model import ServiceModel, Variant, Workers
 from agentscaler_cli.simulate.engine.world import TooManyPodsError
 from agentscaler_cli.simulate.report.comparison import Course, Report
@@ -117,7 +117,7 @@ def _contestants(of: Service, policies: Mapping[str, Policy | None], started_at:
     return [
         Contestant(name, lambda _: Hpa(minimum=low, maximum=high))
         if policy is None
-        else product(name, policy, started_at)
+        else operator_contestant(name, policy, started_at)
         for name, policy in policies.items()
     ]
 

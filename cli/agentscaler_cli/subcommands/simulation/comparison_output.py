@@ -14,7 +14,7 @@ from rich.table import Table
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.formatting import DASH, PIPE_WIDTH, console, plain_table
 from agentscaler_cli.common.manifest import is_manifest, policy_of, read_manifest
-from agentscaler_cli.simulate.compare import Contestant, UnknownPolicyError, contestant, product, usual
+from agentscaler_cli.simulate.compare import Contestant, UnknownPolicyError, contestant, operator_contestant, usual
 from agentscaler_cli.simulate.report.comparison import Report, means, number
 
 _COLUMNS: Final = (
@@ -44,7 +44,9 @@ def contestants(names: Sequence[str]) -> list[Contestant]:
         return usual()
     try:
         return [
-            product(Path(name).stem, policy_of(read_manifest(Path(name)))) if is_manifest(name) else contestant(name)
+            operator_contestant(Path(name).stem, policy_of(read_manifest(Path(name))))
+            if is_manifest(name)
+            else contestant(name)
             for name in dict.fromkeys(names)
         ]
     except UnknownPolicyError as error:
