@@ -24,7 +24,7 @@ async def test_service_with_only_durations_scales_in_and_keeps_pods_without_comp
     await stage.until(lambda: len(stage.pods()) == 3, "three pods")
     assert len(ready(stage)) == 3
     *known, young = ready(stage)
-    series = signals_stage.Stage(stage.now)
+    series = signals_stage.StagedSeries(stage.now)
     for name in (*known, young):
         at = {"namespace": stage.namespace, "pod": name, "job": "agents", "instance": name}
         series.gauge("up", 1, at, last=LATER)
