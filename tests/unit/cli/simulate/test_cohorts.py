@@ -14,8 +14,8 @@ from agentscaler.core.decide import decide
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.observation import Observation
-from agentscaler_cli.simulate import product
-from agentscaler_cli.simulate.engine import state as c
+from agentscaler_cli.simulate import operator_policy
+from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.model import ServiceModel, Variant
 from agentscaler_cli.simulate.engine.world import Orders, World
 from agentscaler_cli.simulate.run import play, prepare
@@ -55,7 +55,7 @@ def test_failed_abandoned_and_long_runs_have_the_speed_one() -> None:
     given = workload([1.0, 100.0, 200.0, 300.0], [5.0, 70.0, 500.0, 0.05], outages=[(0.0, 2.0, 1.0)])
     w = world(given, 1, Variant(model=ServiceModel(timeout_seconds=80)))
     assert counted(w, 400.0) == {1: runs(1, 1, 1, 1000)}
-    assert list(w.state.fate) == [c.FAILED, c.DONE, c.ABANDONED, c.DONE]
+    assert list(w.state.fate) == [layout.FAILED, layout.DONE, layout.ABANDONED, layout.DONE]
 
 
 def test_a_run_that_has_queued_for_long_is_not_counted() -> None:
@@ -74,7 +74,7 @@ def test_a_removed_pod_takes_its_uncounted_runs_with_it() -> None:
 def test_a_killed_pod_takes_its_uncounted_runs_with_it() -> None:
     w = world(workload([1.0, 20.0, 200.0], [6.0, 5.0, 3.0], peak=[210.0, 9000.0, 210.0]), 1)
     assert counted(w, 300.0) == {1: runs(20)}
-    assert w.state.ints[c.OOM_KILLS] == 1
+    assert w.state.ints[layout.OOM_KILLS] == 1
 
 
 def test_a_new_horizon_applies_to_the_runs_admitted_after_its_delivery() -> None:
@@ -109,7 +109,7 @@ def test_a_pod_exceeds_its_preferred_runs_if_no_peer_has_fewer() -> None:
     w.order(Orders(2, preferred_runs=2))
     w.advance(500.0)
     assert w.state.met.max() == 8
-    assert (w.state.fate == c.DONE).all()
+    assert (w.state.fate == layout.DONE).all()
 
 
 def test_a_pool_limits_the_agent_only_in_its_period() -> None:
@@ -119,7 +119,7 @@ def test_a_pool_limits_the_agent_only_in_its_period() -> None:
     assert list(w.state.latency) == pytest.approx([10, 10, 10, 10, 20, 30, 10, 20, 20])
 
 
-def observed(monkeypatch: pytest.MonkeyPatch, operator: product.Agentscaler) -> tuple[list[Observation], World]:
+def observed(monkeypatch: pytest.MonkeyPatch, operator: operator_policy.Agentscaler) -> tuple[list[Observation], World]:
     """Run 200 runs of 2 s with a core that asks for a horizon of 16 s and 3 preferred runs, and keeps its pod."""
     seen = []
 
@@ -127,23 +127,23 @@ def observed(monkeypatch: pytest.MonkeyPatch, operator: product.Agentscaler) -> 
         seen.append(observation)
         return replace(decide(policy, target, observation, *rest), horizon_seconds=16, preferred_runs=3)
 
-    monkeypatch.setattr(product, "decide", asking)
+    monkeypatch.setattr(operator_policy, "decide", asking)
     trace = Trace("steady", 30 + 3 * np.arange(200.0), 700.0, service_seconds=np.full(200, 2.0))
     return seen, play(prepare(trace, Variant(), 0, reference=False), operator)[0]
 
 
 def test_the_operator_sees_each_run_in_one_cohort(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen, w = observed(monkeypatch, product.Agentscaler())
+    seen, w = observed(monkeypatch, operator_policy.Agentscaler())
     cohorts = [each.cohort for each in seen if each.cohort is not None]
     assert all(before.end == after.start for before, after in pairwise(cohorts))
     levels = [level for cohort in cohorts for level in cohort.levels]
     sums = [sum(x.runs for x in levels), sum(x.log_speed for x in levels), sum(x.squares for x in cohorts)]
     assert sums == runs(*[8] * 200)
     assert {level.concurrency for level in levels} == {1}
-    assert (seen[-1].counts_cohorts, w.state.ints[c.PREFERRED_RUNS]) == (True, 3)
+    assert (seen[-1].counts_cohorts, w.state.ints[layout.PREFERRED_RUNS]) == (True, 3)
 
 
 def test_an_agent_without_the_counters_has_no_cohorts(monkeypatch: pytest.MonkeyPatch) -> None:
-    seen, _ = observed(monkeypatch, product.Agentscaler(counts_cohorts=False))
+    seen, _ = observed(monkeypatch, operator_policy.Agentscaler(counts_cohorts=False))
     assert {each.cohort for each in seen} == {None}
     assert seen[-1].counts_cohorts is False
