@@ -14,7 +14,7 @@ from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.kube.workloads import discovery
 from agentscaler.stored.decision_records import from_json
 from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.simulation.backtest_service import service
+from agentscaler_cli.subcommands.simulation.backtest_service import service
 from tests.support.chart.helm import Helm
 from tests.support.controller.stage import RATES, Stage
 from tests.support.kube.watch_stage import failed_watches
@@ -51,7 +51,8 @@ async def until_held(stage: Stage, label: str) -> str:
     def held() -> Any:
         records = [from_json(each) for each in stage.records.of(stage.namespace, "one")][-1:]
         return next(
-            (each for each in records if [kept.limit for kept in each.decision.binding_limits][:1] == [label]), None
+            (each for each in records if [kept.limit for kept in each.decision.binding_constraints][:1] == [label]),
+            None,
         )
 
     record = await stage.until(held, f"the constraint {label}")
