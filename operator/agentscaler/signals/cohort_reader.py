@@ -1,4 +1,8 @@
-"""Reads the cohorts of the objects that are decided in a pass, over windows that neither overlap nor leave gaps."""
+"""Reads the cohorts of the objects that are decided in a pass, over windows that neither overlap nor leave gaps.
+
+The cohort counters have many series per pod, and most of those rarely change. Each window therefore takes two queries.
+The first finds the pods whose counters have moved (see `query.moving_pods`). The second reads only those pods.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,17 @@
 """Compares the signals of an object without a gate with each other, and withdraws the values that are impossible.
 
 A withdrawn signal is Invalid, or Partial if a lower bound is certain. It then neither adds nor removes pods.
+
+There are three checks, whose rows come from `query.cross_checks`:
+
+- A counter of runs falls without a restart, because several processes answer the scrapes in turn. A real restart shows
+  in the pod's status, in a refused scrape, or in a new `process_start_time_seconds`.
+- The in-flight gauge *leaks*: it stays far above the concurrency that the completed runs imply.
+- Each run creates a new series, because the path label contains IDs. `rate()` cannot see the first request of a series,
+  so it misses those runs.
+
+Example: completed runs imply 20 runs in flight. The gauge leaks if it stays above 1.5 * 20 + 5 = 35 for 10 minutes,
+while runs keep completing. Until it has fallen, the load is the derived 20 runs, as a lower bound.
 """
 
 from __future__ import annotations

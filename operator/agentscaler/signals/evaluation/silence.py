@@ -1,4 +1,14 @@
-"""Decides what it means that scraped pods have no series of runs. Many exporters create those with the first run."""
+"""Decides what it means that scraped pods have no series of runs. Many exporters create those with the first run.
+
+Missing series can mean that the pods are idle, or that the operator reads the wrong metric. If some pods have the
+series, the metric is right, and the others are idle. If none has them, the first evidence that applies decides:
+
+- Another duration histogram shows that the pods are busy. The mapping then misses their work.
+- Earlier pods had the series, and were idle when they ended. The mapping is then known to work, so the pods are idle.
+- Without either, the service is probably new, and its load stays unknown.
+
+Invariant: a wrong metric never makes a busy service look idle.
+"""
 
 from __future__ import annotations
 
