@@ -24,7 +24,7 @@ from agentscaler.kube.watch.store import project
 from agentscaler.policy.resolve import resolve
 from agentscaler.stored import settings_file
 from agentscaler.stored.decision_records import DecisionRecord, to_json
-from agentscaler_cli.inspection.explain import explained, from_record
+from agentscaler_cli.subcommands.inspection.explain import explained, from_record
 from tests.support import ROOT
 from tests.support.cli.output import printed
 from tests.support.controller.status import live
