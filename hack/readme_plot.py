@@ -1,4 +1,4 @@
-"""The README's plot: two panels of the published live benchmark, whose raw data is not in the repository."""
+"""The plot in docs/benchmarks/keda.md: two panels of the live benchmark, whose raw data is not in the repository."""
 
 from __future__ import annotations
 
