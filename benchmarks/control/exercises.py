@@ -124,6 +124,12 @@ LONG_RUNS_POOL = Exercise(
     Profile(steady(0.25), 90),
     service(replace(AGENT, pool_size=4, timeout_seconds=600)),
 )
+SPARE_PODS_POOL = Exercise(
+    "spare-pods-pool",
+    "pool of 4, runs of 10 s, 0.6 runs/s for 20 minutes, starts with 3 pods",
+    Profile(steady(0.6, 1200), 10, sigma=0.2),
+    replace(service(replace(AGENT, pool_size=4)), first_replicas=3, warm_up_seconds=0),
+)
 TIGHT_LATENCY = replace(
     scenario("pool-of-4"),
     name="tight-latency",

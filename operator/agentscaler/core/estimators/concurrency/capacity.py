@@ -111,6 +111,25 @@ def pod_capacity_with_source(capacity: Capacity, policy: WorkerPolicy, applied_w
     return _within_policy(by_evidence, policy)
 
 
+def fewest_replicas(ctx: DecisionContext) -> int:
+    """Return the fewest replicas that a scale-in may leave while a pod's capacity is only the default; otherwise 0.
+
+    The default may add pods, but it is no reason to remove pods that serve well. A scale-in therefore gives a pod only
+    one run more than has been measured. That is enough for the measurement to go on.
+
+    For example, 3 pods hold 7 runs, and 4 runs in a pod were no slower. The default of 8 would leave 1 pod, which may
+    have only 4 threads. A pod gets at most 5 runs, so 2 pods stay.
+    """
+    capacity = ctx.state.capacity
+    source = pod_capacity_with_source(capacity, ctx.policy.workers, ctx.applied_workers).source
+    is_default = source is Source.ASSUMED and capacity.assumed_concurrency is None
+    if not is_default or not capacity.has_cohort_counters or ctx.work is None:
+        return 0
+    measured_runs = max(capacity.proven_concurrency, capacity.knee.runs, 1)
+    highest_load = max(scrape.sustained_load for scrape in ctx.state.work)
+    return min(ceil(highest_load / (measured_runs + 1)), ctx.current.replicas)
+
+
 def _lower_bounds(
     capacity: Capacity, policy: WorkerPolicy, applied_workers: int, proven: int
 ) -> tuple[SourcedRuns, ...]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 from itertools import pairwise
+from math import inf
 from typing import Any
 
 import pytest
@@ -517,3 +518,23 @@ def test_computed_cache_sizes_are_readable_in_status(evictions: float) -> None:
     sizes = {format_size(cache_bytes(each)) for each in loop.decisions}
     assert len(sizes) > 1
     assert [size for size in sizes if not size.endswith(("Ki", "Mi", "Gi"))] == []
+
+
+def adopted_with_six_runs(pool: float, seed: int) -> Service:
+    """Run a gated service that is found with 3 pods and about 6 runs, and whose capacity is not stated."""
+    agent = Agent(seconds=10, sigma=0.2, pool=pool)
+    return Service(agent, {"tuning": {"replicas": {"min": 1, "max": 8}}}, rate=lambda _: 0.6, pods=3, seed=seed).run(
+        900
+    )
+
+
+@pytest.mark.parametrize("seed", [3, 5])
+def test_the_default_capacity_removes_no_pod_that_a_small_pool_needs(seed: int) -> None:
+    """On these seeds, the default of 8 runs alone would leave one pod, with a p95 of 38 s or more."""
+    figures = adopted_with_six_runs(pool=4, seed=seed).figures()
+    assert figures.min_pods == 2
+    assert figures.p95 < 20
+
+
+def test_pods_without_a_pool_still_leave_once_that_is_measured() -> None:
+    assert adopted_with_six_runs(pool=inf, seed=3).figures(since=600).max_pods == 1
