@@ -184,7 +184,7 @@ suite.objectives := $(call scenarios,objectives_defaults first_token) ## Meet la
 suite.shapes := $(call scenarios,shapes_defaults) ## Scale streams, WebSockets and jobs with and without a gate (50 minutes)
 suite.tuning := $(call scenarios,tuning) ## Tune the cache for a repeated job, and the breaker in waves of 502s (12 minutes)
 suite.tutorials := e2e/tutorials ## Run the commands of the README and of both tutorials (15 minutes)
-suite.upgrade := $(call scenarios,upgrade) ## Upgrade the last release under load, and roll it back (8 minutes)
+suite.upgrade := $(call scenarios,upgrade) ## Upgrade the last release under load, and roll it back (15 minutes)
 SUITES := $(sort $(patsubst suite.%,%,$(filter suite.%,$(.VARIABLES))))
 IGNORED_SUITES := $(filter-out tutorials $(if $(FULL),frameworks),$(SUITES))
 OUTSIDE_SUITES := $(addprefix --ignore=,$(foreach name,$(IGNORED_SUITES),$(suite.$(name)))) e2e/scenarios

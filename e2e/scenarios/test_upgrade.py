@@ -1,4 +1,6 @@
-"""The last release is upgraded and rolled back as the manual says, and a gated service under load loses no run.
+"""The last release is upgraded and rolled back as the manual says, under load.
+
+A gated service loses no run. A service without a gate keeps the pods that the release has learned that it needs.
 
 ``make e2e SUITE=upgrade`` runs this module, and plain ``make e2e`` does not. It needs the repository's history.
 """
@@ -6,8 +8,11 @@
 from __future__ import annotations
 
 import json
+import time
+from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
+from e2e.support import history, objectives
 from e2e.support.gated import SMALL_GATE
 from e2e.support.gated_agent import GATE, agent
 from e2e.support.release import alone, checkout
@@ -22,9 +27,11 @@ if TYPE_CHECKING:
 
     from harness.kind.cluster import KindCluster
 
-RELEASED = "001fee95"
+RELEASED = "14663161"
 TAG = f"commit-{RELEASED}"  # Helm could read a bare hash as a number
 NAME = "assistant"
+HOLD_SECONDS = 120
+"""Twice the metrics window of the service without a gate. An operator without the learned limit scales in after one."""
 
 
 def follow(cluster: KindCluster, command: str, values: Path, revision: str = "") -> None:
@@ -36,7 +43,25 @@ def follow(cluster: KindCluster, command: str, values: Path, revision: str = "")
     wait(lambda: len(operator.operator_pods(cluster)) == 1, "the end of the other version's operator")
 
 
-def test_a_gated_service_loses_no_run_in_an_upgrade_and_a_rollback(
+def learn_limit(service: objectives.Service) -> None:
+    """Let the installed operator find that a small pool needs more pods than the load and the stated capacity do."""
+    objectives.failing(service)
+    # Only the learned limit may keep the pods from now on. The higher rate rules out a scale-in for a random dip.
+    scale_down = {"scaleDown": {"stabilizationWindowSeconds": 0}}
+    service.patch({"tuning": {"workers": {"initial": 8}, "replicas": {"behavior": scale_down}}})
+    service.set_rate(3.6)
+
+
+def keeps_pods(service: objectives.Service) -> None:
+    """Check that the operator which has just taken over removes none of the pods that the other version held."""
+    assert service.replicas > 1
+    samples = history.follow(service.cluster, service.namespace, service.name, until=time.time() + HOLD_SECONDS)
+    fewest_pods = min(sample.pods for sample in samples)
+    print(f"{service.name}: {service.replicas} pods before the upgrade, and now at least {fewest_pods}")
+    assert fewest_pods >= service.replicas
+
+
+def test_an_upgrade_and_a_rollback_lose_no_run_and_no_learned_limit(
     cluster: KindCluster, namespace: str, tmp_path: Path
 ) -> None:
     def gate_images() -> set[str]:
@@ -56,7 +81,7 @@ def test_a_gated_service_loses_no_run_in_an_upgrade_and_a_rollback(
 
     released, values = f"{images.OPERATOR}:{TAG}", tmp_path / "values.yaml"
     values.write_text(json.dumps(operator.values(cluster)))
-    with alone(cluster), checkout(RELEASED) as tree:
+    with alone(cluster), checkout(RELEASED) as tree, ExitStack() as loads:
         assert tree is not None, f"This clone lacks commit {RELEASED}. Run `git fetch --unshallow`."
         cluster.engine.docker("tag", images.build_operator(cluster.engine, tree), released)
         cluster.load_images(released)
@@ -70,12 +95,16 @@ def test_a_gated_service_loses_no_run_in_an_upgrade_and_a_rollback(
         cluster.apply(workload.in_namespace(namespace, service, agd))
         wait_ready(cluster, namespace, NAME, 2)
         assert gate_images() == {released}
+        pooled = objectives.Service(cluster, namespace, "pooled", objectives.SHORT, loads)
+        learn_limit(pooled)
 
         with PodLoad(cluster, namespace, NAME, rate_per_second=2, max_duration_seconds=1800) as load:
             wait(lambda: load.stats()["finished"] > 20, "runs")
             follow(cluster, "helm upgrade", values)
+            keeps_pods(pooled)
             takes_over(cluster.images.operator, 3)
             follow(cluster, "helm history", values, str(installed["version"]))
+            keeps_pods(pooled)
             takes_over(released, 4)
             assert other_than_ok(load) == {}
             print(f"{load.stats()['finished']} runs, none failed")
