@@ -206,7 +206,9 @@ class Reason(StrEnum):
     FOREIGN_AUTOSCALER = "ForeignAutoscaler"
     """On `Conflict` (True). An HPA or a KEDA ScaledObject targets the same Deployment, or targets this AgentDeployment
     while `spec.tuning.replicas.mode` is Auto. The operator leaves the replica count alone and still tunes the other
-    settings. Delete the other autoscaler, or set the mode to Off to keep it."""
+    settings. This is expected while you compare the two in mode Recommend. To let the operator scale, delete the other
+    autoscaler, or pause the ScaledObject with the annotation `autoscaling.keda.sh/paused=true`. To keep the other
+    autoscaler, set the mode to Off."""
     FOREIGN_WRITER = "ForeignWriter"
     """On `Conflict` (True). Another client, such as Helm or a GitOps controller, keeps changing the Deployment's
     `spec.replicas`. The operator scales out only after a backoff, and does not scale in until the writes have stopped
