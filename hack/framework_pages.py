@@ -103,8 +103,9 @@ def _adoption(manifest: str) -> Iterator[str]:
             "If your program does not load the [settings file](#settings-file), omit the ConfigMap and `delivery`."
         )
     yield markdown.wrap(
-        "In your Deployment, give the agent's container a memory limit, a name for its port, and the `env` below. Set "
-        "the pod's [grace period](../protect-long-runs.md#set-the-grace-period) longer than your longest run."
+        "In your Deployment, give the agent's container a memory limit and the `env` below. Set the pod's "
+        "[grace period](../protect-long-runs.md#set-the-grace-period) longer than your longest run. If the container's "
+        "port has no name, give it one, and deploy that change first."
     )
     yield f"```yaml\nenv:\n{indent(variables, '  ')}```"
     yield _ADOPTION_STEPS
