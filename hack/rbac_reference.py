@@ -29,7 +29,8 @@ class Permission(NamedTuple):
     resource: str
     verbs: str
     """As the template has them, including a verb that depends on a Helm value."""
-    is_restricted_by_name: bool
+    names: str
+    """The text of `resourceNames`, or an empty string if the rule covers all objects."""
     purpose: str
 
 
@@ -57,7 +58,7 @@ def permissions(template: str) -> list[Permission]:
             "GROUP" if "{{" in rule["group"] else rule["group"].strip('"'),
             "RESOURCE" + "/scale" * ("/scale" in rule["resource"]) if "{{" in rule["resource"] else rule["resource"],
             rule["verbs"],
-            bool(rule["names"]),
+            rule["names"] or "",
             " ".join(rule["comment"].replace("#", " ").split()),
         )
         for rule in rules
@@ -65,9 +66,15 @@ def permissions(template: str) -> list[Permission]:
 
 
 def _row(permission: Permission) -> tuple[str, ...]:
+    resource, purpose = f"`{permission.resource}`", "As in the row above."
+    if "-shard-" in permission.names:
+        resource += ", only `agentscaler-shard-N`"
+    elif permission.names:
+        resource += ", only `agentscaler`"
+        purpose = "The Lease with which the operator's pods elect their leader."
     return (
         f"`{permission.group}`" if permission.group else "Core",
-        f"`{permission.resource}`" + ", only its own" * permission.is_restricted_by_name,
+        resource,
         _OPTIONAL_VERB.sub(r", and \g<verb> with `\g<value>`", permission.verbs),
-        markdown.escape(permission.purpose) or "As in the row above.",
+        markdown.escape(permission.purpose) or purpose,
     )
