@@ -588,8 +588,8 @@ spec:
                   finishOnSigterm:
                     type: boolean
                     description: 'Set to true if a worker stops taking jobs on SIGTERM and finishes those that it has. The
-                      operator can then remove busy pods although it cannot measure their jobs. Otherwise it waits until no
-                      job is running. Effective default: false.'
+                      field does not change how a pod terminates. It lets the operator remove busy pods although it cannot
+                      measure their jobs. Otherwise the operator waits until no job is running. Effective default: false.'
                   maxDurationSeconds:
                     maximum: 604800
                     minimum: 1
@@ -1025,8 +1025,8 @@ spec:
                               description: 'Maximum replicas during the window. 0 stops the service. Effective default: tuning.replicas.max,
                                 or min if that is higher.'
                       fallback:
-                        description: Replica count while the load is unknown, as in KEDA. If omitted, the current count is
-                          kept.
+                        description: Minimum replica count while the load is unknown. The fallback can add pods, and never
+                          removes any. If omitted, the current count is kept.
                         required:
                         - failureThreshold
                         - replicas

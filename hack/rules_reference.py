@@ -22,7 +22,7 @@ from hack import markdown
 from hack.docstrings import assignments
 
 _DIRECT_DECISIONS: Final = (Rule.STOP, Rule.EDITED_COUNT, Rule.SCALE_TO_ZERO, Rule.UNKNOWN_LOAD, Rule.LEAK_REPLACEMENT)
-_SIZING_LIMITS: Final[Mapping[str, Callable[..., object]]] = {
+_SIZING_CONSTRAINTS: Final[Mapping[str, Callable[..., object]]] = {
     "Idle workers": idle_workers.idle_worker_constraints,
     "Cautious capacity": replicas.capacity_minimums,
     "Stabilization": stabilization.constraints_for_load,
@@ -38,8 +38,8 @@ This page lists every rule that decides how many replicas a service has. A *run*
 *workers* are the number of runs that a pod admits at a time.
 
 1. The highest [need](#needs) proposes a count, unless a [direct decision](#direct-decisions) takes its place.
-2. The [limits from sizing](#limits-from-sizing), and then the [guards](#guards), raise or lower that count. Each such
-   bound is a *constraint*. If two constraints conflict, the one in the later section wins.
+2. *Constraints* raise or lower that count: first the [constraints from sizing](#constraints-from-sizing), and then
+   those of the [guards](#guards). If two constraints conflict, the one in the later section wins.
 3. The [overrides](#overrides) decide whether the operator applies the result.
 4. A sleeping service can also get a pod [without a decision](#writes-without-a-decision).
 
@@ -77,9 +77,9 @@ def generate() -> str:
         _rule_table((*replicas.LOAD_RULES, *(need.rule for need in other_needs.NEEDS))),
         "## Direct decisions",
         _rule_table(_DIRECT_DECISIONS),
-        "## Limits from sizing",
+        "## Constraints from sizing",
         "These constraints make the count more cautious than the need, or make it follow the need more slowly.",
-        *_constraint_sections(_SIZING_LIMITS),
+        *_constraint_sections(_SIZING_CONSTRAINTS),
         "## Guards",
         "A guard bounds a setting whatever the load needs. The last guard has the highest priority.",
         *_constraint_sections({guard.__name__.replace("_", " ").capitalize(): guard for guard in priority.GUARDS}),

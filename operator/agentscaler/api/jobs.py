@@ -13,8 +13,8 @@ class Jobs(Model):
     """How jobs behave when their pod terminates."""
 
     finish_on_sigterm: bool | None = None
-    """Set to true if a worker stops taking jobs on SIGTERM and finishes those that it has. The field does not change how
-    a pod terminates. It lets the operator remove busy pods although it cannot measure their jobs. Otherwise the
+    """Set to true if a worker stops taking jobs on SIGTERM and finishes those that it has. The field does not change
+    how a pod terminates. It lets the operator remove busy pods although it cannot measure their jobs. Otherwise the
     operator waits until no job is running. Effective default: false."""
     max_duration_seconds: Annotated[int, Field(ge=1, le=604_800)] | None = None
     """Duration of the longest job, in seconds. If it exceeds the pod's terminationGracePeriodSeconds, the operator sets

@@ -72,7 +72,7 @@ class Behavior(Model):
 
 
 class Fallback(Model):
-    """Replica count to use while the load is unknown."""
+    """Minimum replica count while the load is unknown."""
 
     failure_threshold: Annotated[int, Field(ge=1, le=1000)]
     """Number of consecutive observations without usable metrics before the fallback applies. There is one observation
@@ -103,7 +103,8 @@ class Replicas(Model):
     """Recurring time windows with different bounds, in mode Auto. If windows overlap, the highest min and the lowest
     max apply; if those conflict, min wins. Rate limits do not delay these bounds."""
     fallback: Fallback | None = None
-    """Replica count while the load is unknown, as in KEDA. If omitted, the current count is kept."""
+    """Minimum replica count while the load is unknown. The fallback can add pods, and never removes any. If omitted,
+    the current count is kept."""
     external_demand: ExternalDemand | None = None
     """Scales on the jobs in a queue. If the pods export their own load too, the higher replica count applies. While a
     query has no value, the operator does not scale in. Effective default: none, or the framework's for celery,
