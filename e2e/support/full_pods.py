@@ -95,7 +95,8 @@ SHORT = Pace(
 DEFAULT = Pace(
     blocking=Demand(run_seconds=2.0, rate_per_second=1.5, many_pods=10),
     threads=Demand(run_seconds=10.0, rate_per_second=1.2, many_pods=10),
-    asynchronous=Demand(run_seconds=10.0, rate_per_second=2.0, many_pods=8),
+    # Without a gauge, 8 pods shrink only after chance has filled one. In simulation, half lose a quarter in this time.
+    asynchronous=Demand(run_seconds=10.0, rate_per_second=2.0, many_pods=14),
     target_seconds=30,
     timeout_seconds=60,
     meet_seconds=900,
