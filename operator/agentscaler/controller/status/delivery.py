@@ -118,7 +118,7 @@ def _gate_differs(inputs: Inputs, found: Difference) -> str:
     first = "apply that manifest without the gate, then " if found.structural else ""
     hook = " A longer preStop sleep in that manifest overrides drainSeconds." if "drainSeconds" in found.fields else ""
     return (
-        f"The gate of {record.target} does not follow {names}, and the operator never edits adopted templates. "
+        f"The gate of {record.target} does not follow {names}, and the operator never edits adopted containers. "
         f"{inject_advice(record, before_patch=first)}{hook}"
     )
 

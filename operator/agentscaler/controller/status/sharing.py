@@ -48,7 +48,7 @@ def _queue_shared(inputs: Inputs, peers: Peers) -> Condition | None:
     if inputs.lacks_peer_args:
         message = (
             f"{inputs.record.target} has no gate with the current shareQueue and sessionHeaders, and "
-            f"the operator never edits adopted templates. {inject_advice(inputs.record)}"
+            f"the operator never edits adopted containers. {inject_advice(inputs.record)}"
         )
         return Condition(_SHARED, False, Reason.GATE_NOT_PATCHED, message)
     if peers.health is not None:

@@ -188,7 +188,7 @@ def variable_advice(record: AgentDeploymentRecord, container: str, variable: str
 def gate_advice(record: AgentDeploymentRecord) -> str:
     """Return the instruction for adding the gate to an adopted workload."""
     ref = record.target
-    problem = f"{ref} has no gate, and the operator never edits adopted templates."
+    problem = f"{ref} has no gate, and the operator never edits adopted containers."
     if ref.group_kind not in {DEPLOYMENT, STATEFUL_SET, ROLLOUT}:
         return f"{problem} Add the gate to the template of its pods, or remove spec.gate."
     return f"{problem} {inject_advice(record)}"
