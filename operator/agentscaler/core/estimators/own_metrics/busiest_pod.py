@@ -81,7 +81,8 @@ def visible_share_of_variation(ctx: DecisionContext) -> float:
 
 def _run_time_share_of_windows(ctx: DecisionContext) -> dict[SignalName, float]:
     """Return the mean run time divided by the length of the window, for both signals of the busiest pod's load."""
-    seconds = max(run_seconds(ctx), 0.0)
+    # When a provider slows down, the ten-minute mean lags. The errors at the edges would then pass as a higher peak.
+    seconds = max(run_seconds(ctx), ctx.amount(SignalName.SERVICE_TIME_120), 0.0)
     return {
         SignalName.BUSIEST_POD_LOAD_60: seconds / (RATE_SECONDS - SCRAPE_SECONDS),
         SignalName.BUSIEST_POD_LOAD_300: seconds / (LONG_WINDOW_SECONDS - SCRAPE_SECONDS),
