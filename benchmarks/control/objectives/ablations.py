@@ -19,7 +19,6 @@ _NO_PODS = Returns(0)
 RULES: dict[str, Replacement] = {
     "pods for the limit of the search": (_SEARCH + "results.replicas", _NO_PODS),
     "scale-in by small steps": (_SEARCH + "results.fewest_replicas", _NO_PODS),
-    "pods for a growing load": (_SEARCH + "results.replicas_for_growth", _NO_PODS),
     "planning for the runs of the good load": (_SEARCH + "results.earned_runs", Returns(0.0)),
     "no pods that would be idle": (_SEARCH + "results.most_useful_replicas", Returns(2 * MAX_REPLICAS)),
     "ignoring runs after a disturbance": (_SEARCH + "learning._is_disturbed", _NO),
@@ -35,7 +34,6 @@ RULES: dict[str, Replacement] = {
     "the return after an incident": (_SEARCH + "periods._return_after_incident", Argument(0)),
     "testing a tolerated harm again": (_SEARCH + "periods._is_tolerance_outdated", _NO),
     "testing the limit again": (_SEARCH + "periods._is_retest_due", _NO),
-    "no step for nearly full pods": (_SEARCH + "periods._are_pods_nearly_full", _NO),
     "accepting longer runs as usual": (_SEARCH + "periods._have_runs_changed", _NO),
     "pauses between tests": (_SEARCH + "pauses.is_over", _YES),
     "staying below the peak of runs": ("estimators.own_metrics.peak.replicas", _NO_PODS),

@@ -56,8 +56,6 @@ class Rule(Enum):
     """Keep the busiest pod within its memory if nothing limits its runs."""
     PEAK_RUNS = (Reason.DEMAND,), "If a pod can serve more runs, set spec.tuning.workers.initial to that number."
     """Keep pods of unknown capacity clearly below the most runs that one has been seen to hold."""
-    GROWTH = (Reason.DEMAND,), "Set spec.tuning.workers.initial to the runs that a pod serves at full speed."
-    """Keep a growing load per pod near the load that pods of unknown capacity have served well."""
     PILE_UP = (Reason.DEMAND,), "Wait for the result of the test, and check why runs have become slow."
     """Test whether more pods help while slow runs pile up inside the agent."""
 

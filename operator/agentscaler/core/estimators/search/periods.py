@@ -16,7 +16,6 @@ from __future__ import annotations
 
 from math import inf
 
-from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.episodes import GROSS_MARGIN, more_runs_fail
 from agentscaler.core.estimators.search.evidence import LATENCY_EFFECT_FACTOR, mean_of, target
@@ -45,9 +44,6 @@ USUAL_WEIGHT = 0.15
 DRIFT_FACTOR = 1.04
 """The factor by which the run times of two periods differ by chance."""
 
-FULL_SLOWDOWN_FACTOR = 1.07
-"""No step is taken if runs are slower than usual by this factor. Runs wait for a pool well before they time out."""
-
 
 def is_complete(ctx: DecisionContext, period: Tally) -> bool:
     """Return whether a period has had enough runs, and the signals cover only runs that started within it."""
@@ -73,7 +69,7 @@ def after_period(ctx: DecisionContext, search: Search, period: Tally, window: Ou
 
 
 def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
-    """Raise the good load and perhaps the limit, and allow the next step unless the pods are nearly full."""
+    """Raise the good load and perhaps the limit, and allow the next step."""
     # A harm within the objectives has no miss whose end would show that it is over.
     was_miss_tolerated = verdict_on(ctx, Objective.ERROR_RATE) or verdict_on(ctx, Objective.LATENCY)
     has_tolerated_harm_ended = bool(was_miss_tolerated) and not ctx.state.misses
@@ -94,7 +90,7 @@ def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
         return search
     if search.limit == limit_before and _is_retest_due(ctx, search):
         search = replace(search, limit=STEP_FACTOR * search.limit)
-    return replace(search, may_step=ctx.has_unknown_capacity and not _are_pods_nearly_full(ctx, search, mean))
+    return replace(search, may_step=ctx.has_unknown_capacity)
 
 
 def _is_tolerance_outdated(ctx: DecisionContext, search: Search, mean: Outcome) -> bool:
@@ -144,16 +140,6 @@ def _highest_good_load(search: Search) -> float:
 def _is_retest_due(ctx: DecisionContext, search: Search) -> bool:
     """Return whether the pause is over, and the limit is what prevents the next step."""
     return pauses.is_over(ctx, search.pause) and replicas(ctx) > max(after_step(ctx.target.replicas), 1)
-
-
-def _are_pods_nearly_full(ctx: DecisionContext, search: Search, mean: Outcome) -> bool:
-    """Return whether runs have become a little slower, or scrapes wait.
-
-    The period's mean is current but noisy. The ten-minute mean is steady, but may still show an earlier overload. It is
-    therefore moved to near the period's mean.
-    """
-    seconds = min(max(run_seconds(ctx), mean.run_seconds / DRIFT_FACTOR), FULL_SLOWDOWN_FACTOR * mean.run_seconds)
-    return seconds > FULL_SLOWDOWN_FACTOR * search.expected.run_seconds or scrapes.is_wait_noticeable(ctx)
 
 
 def _with_usual_run_time(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:

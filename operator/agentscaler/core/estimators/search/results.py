@@ -53,14 +53,6 @@ def replicas(ctx: DecisionContext) -> int:
     return needed if may_add_pods else min(needed, ctx.current.replicas)
 
 
-def replicas_for_growth(ctx: DecisionContext) -> int:
-    """Return the replicas that keep a growing load within two steps of the good load; 0 if the rule does not apply."""
-    good = ctx.state.search.good
-    if not ctx.has_unknown_capacity or good <= 0:
-        return 0
-    return round(min(run_rate(ctx) / good / STEP_FACTOR**2, most_useful_replicas(ctx)))
-
-
 def fewest_replicas(ctx: DecisionContext) -> int:
     """Return the fewest replicas that a scale-in may leave to pods of unknown capacity; 0 for other pods.
 
@@ -68,9 +60,11 @@ def fewest_replicas(ctx: DecisionContext) -> int:
     """
     if not ctx.has_unknown_capacity or ctx.work is None:
         return 0
+    current = ctx.current.replicas
+    if ctx.state.search.excess >= 1:  # Full pods complete fewer runs when these slow down, which is no lower demand.
+        return current
     good = ctx.state.search.good
     for_good_load = _replicas_at(ctx, good) if good > 0 else most_useful_replicas(ctx)
-    current = ctx.current.replicas
     return min(for_good_load, after_step(current) if may_step(ctx) else current)
 
 

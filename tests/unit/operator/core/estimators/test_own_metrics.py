@@ -89,6 +89,15 @@ def test_asynchronous_pods_earn_more_than_the_default_capacity():
     assert 120 / min(service.replicas()) > 8
 
 
+def test_a_slow_provider_neither_removes_pods_nor_passes_for_more_threads():
+    service = Threaded(3.7, threads=7, pods=7, has_gauge=False, scrapes_queue=False).run(1200)
+    pods_before = service.replicas()[-1]
+    service.seconds *= 3
+    service.run(600)
+    assert min(service.replicas(since=1200)) >= pods_before
+    assert service.state.peak.runs < 9
+
+
 def test_a_stated_capacity_needs_no_steps():
     service = Threaded(2.0, threads=inf, pods=16, workers={"initial": 50}).run(400)
     assert service.replicas()[-1] == 1
