@@ -27,6 +27,7 @@ RULES: dict[str, Replacement] = {
     "slow scrapes as a harm": ("estimators.scrapes.is_wait_harmful", _NO),
     "an OOM kill as a harm": (_SEARCH + "harm._has_load_killed_pod", _NO),
     "a larger step for a gross harm": (_SEARCH + "episodes._margin", Returns(MARGIN)),
+    "comparing with the errors of the whole miss": (_SEARCH + "episodes._with_errors_of_whole_miss", Argument(1)),
     "judging pods by the mean errors": (_SEARCH + "episodes._with_mean_errors", Argument(1)),
     "replacing an outdated reference": (_SEARCH + "episodes._with_current_reference", Argument(2)),
     "removing pods that have not helped": (_SEARCH + "episodes.is_worse", _YES),

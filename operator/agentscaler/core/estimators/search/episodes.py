@@ -8,10 +8,10 @@ halved, the latest harm is compared with the reference:
 
 Smaller changes of the load are not judged, because their effect is too hard to tell from noise.
 
-Invariant: unless a harm shrinks, the pods about double, or triple if the service has few runs.
+Invariant: unless a harm shrinks, the pods about double. They triple only if few runs leave the verdict open.
 
-For example, 4 pods fail 10 % of their runs, and two harms raise them to 6 and 9. If 10 % still fail, the service
-returns to 4 pods. If 3 % fail, it goes on to 14.
+For example, 4 pods fail 10 % of their runs, and two harms raise them to 6 and 8. If 10 % still fail, the service
+returns to 4 pods. If 3 % fail, it gets more.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.evidence import ERROR_EFFECT_FACTOR, ERROR_SHARE, mean_of, target
 from agentscaler.core.estimators.search.harm import is_on_trial
 from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, most_useful_replicas, steady_rate
-from agentscaler.core.estimators.slo import latency
+from agentscaler.core.estimators.slo import latency, misses
 from agentscaler.core.estimators.slo.significance import exceeds
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.misses import Measurement, Objective
@@ -75,20 +75,22 @@ def after_harm(ctx: DecisionContext, search: Search, window: Outcome, sign: Sign
 
     harm = _with_mean_errors(episode, window)
     has_shrunk = is_worse(ctx, episode.reference, harm) or scrapes.is_wait_noticeable(ctx)
-    load_for_verdict = _load_for_verdict(episode.reference)
+    load_for_verdict = episode.reference.load / _factor_for_verdict(ctx, episode.reference, harm)
     is_verdict_due = harm.load <= load_for_verdict
     if is_verdict_due and not has_shrunk:
         return _give_up(ctx, search, episode, harm, Verdict.NO_EFFECT)
     if ctx.target.replicas >= most_useful_replicas(ctx):
         return _stop_at_idle_pods(ctx, search, episode, harm, has_shrunk=has_shrunk)
-    if ctx.target.replicas >= ctx.policy.replicas.max:  # These pods cannot be judged, and may be needed.
+    if ctx.target.replicas >= ctx.policy.replicas.max:  # These pods cannot be judged yet, and may be needed.
         return _tolerate(ctx, search, window, Verdict.MAXIMUM)
 
     # The mean errors lag behind a harm that shrinks, and those of one window exaggerate a small one.
     milder = min(harm, window, key=lambda outcome: outcome.error_ratio)
-    limit = max(harm.load / _margin(ctx, milder), search.limit / MAX_FALL_FACTOR)
-    if not has_shrunk:  # These pods may be wasted, so add only as many as the verdict needs.
-        limit = max(limit, min(load_for_verdict / SAME_LOAD_FACTOR, harm.load / MARGIN))
+    if has_shrunk:
+        limit = harm.load / _margin(ctx, milder)
+    else:  # These pods may be wasted. Add those that the verdict needs and no more, at once, so that it comes soon.
+        limit = min(load_for_verdict / SAME_LOAD_FACTOR, harm.load / MARGIN)
+    limit = max(limit, search.limit / MAX_FALL_FACTOR)
 
     if is_verdict_due:
         episode = Episode(_as_reference(ctx, milder), episode.replicas_before, search.limit)
@@ -109,7 +111,12 @@ def is_worse(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
 
 
 def more_runs_fail(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
-    """Return whether one error ratio is above another by more than both drift and chance explain.
+    """Return whether one error ratio is above another by more than both drift and chance explain."""
+    return _has_higher_odds(ctx, outcome, other) and exceeds(_errors_of(outcome), _errors_of(other))
+
+
+def _has_higher_odds(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
+    """Return whether one error ratio is above another by more than drift explains.
 
     The ratios are compared by their odds, p / (1 - p). If pods lower the ratio from 90 % to 70 %, three times as many
     runs succeed. The ratios differ by a factor of only 1.3, but the odds are 9 and 2.3.
@@ -117,8 +124,7 @@ def more_runs_fail(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bo
     high = outcome.error_ratio
     low = min(max(other.error_ratio, ERROR_SHARE * target(ctx, Objective.ERROR_RATE)), 1.0)
     # Both odds are multiplied by both denominators. That avoids a division by zero if all runs fail.
-    is_large_difference = high * (1 - low) > ERROR_EFFECT_FACTOR * low * (1 - high)
-    return is_large_difference and exceeds(_errors_of(outcome), _errors_of(other))
+    return high * (1 - low) > ERROR_EFFECT_FACTOR * low * (1 - high)
 
 
 def _begin(ctx: DecisionContext, search: Search, harm: Outcome, sign: Sign) -> Search:
@@ -128,8 +134,17 @@ def _begin(ctx: DecisionContext, search: Search, harm: Outcome, sign: Sign) -> S
     pause = search.pause
     if pauses.is_over(ctx, pause):
         pause = pauses.next_pause(ctx, pause, pauses.LONG_WINDOWS if was_on_trial else pauses.SHORT_WINDOWS)
-    episode = Episode(_as_reference(ctx, harm), ctx.target.replicas, search.limit)
+    reference = _as_reference(ctx, _with_errors_of_whole_miss(ctx, harm))
+    episode = Episode(reference, ctx.target.replicas, search.limit)
     return _lower_limit(replace(search, episode=episode, pause=pause), harm, harm.load / margin, sign)
+
+
+def _with_errors_of_whole_miss(ctx: DecisionContext, window: Outcome) -> Outcome:
+    """Return the window with the mean error ratio of the miss, which is less noisy if it covers more runs."""
+    miss = misses.find(ctx, Objective.ERROR_RATE)
+    if miss is None or miss.measured.runs <= window.runs:
+        return window
+    return replace(window, error_ratio=miss.measured.value, runs=miss.measured.runs)
 
 
 def _lower_limit(search: Search, harm: Outcome, limit: float, sign: Sign) -> Search:
@@ -157,7 +172,7 @@ def _with_mean_errors(episode: Episode, window: Outcome) -> Outcome:
 
 def _with_current_reference(ctx: DecisionContext, search: Search, episode: Episode, window: Outcome) -> Episode:
     """Replace a reference that no longer describes the harm against which the pods are tested."""
-    current = _as_reference(ctx, window)
+    current = _as_reference(ctx, _with_errors_of_whole_miss(ctx, window))
     has_load_outgrown_pods = current.load > episode.reference.load
     if has_load_outgrown_pods:
         return Episode(current, episode.replicas_before, episode.limit_before)
@@ -170,9 +185,13 @@ def _with_current_reference(ctx: DecisionContext, search: Search, episode: Episo
     return Episode(current, ctx.target.replicas, search.limit)
 
 
-def _load_for_verdict(reference: Outcome) -> float:
-    """Return the load at which the effect of the added pods would be large enough to show."""
-    return reference.load / (FEW_RUNS_FACTOR if reference.runs < FEW_RUNS else HALVED_FACTOR)
+def _factor_for_verdict(ctx: DecisionContext, reference: Outcome, harm: Outcome) -> float:
+    """Return the factor by which the load has to fall before the effect of the added pods is large enough to show."""
+    is_about_errors = reference.error_ratio > target(ctx, Objective.ERROR_RATE)
+    if is_about_errors and not _has_higher_odds(ctx, reference, harm):
+        # There is not even a trend that more pods could confirm. At the maximum, no larger test is possible.
+        return GROSS_MARGIN if ctx.target.replicas >= ctx.policy.replicas.max else HALVED_FACTOR
+    return FEW_RUNS_FACTOR if reference.runs < FEW_RUNS else HALVED_FACTOR
 
 
 def _as_reference(ctx: DecisionContext, harm: Outcome) -> Outcome:

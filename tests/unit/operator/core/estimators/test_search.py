@@ -214,6 +214,18 @@ def test_a_few_percent_of_errors_at_any_load_keep_no_pods(seed):
     assert fmean(service.replicas(since=2400)) < 10
 
 
+@pytest.mark.parametrize("seed", costly_cases(range(4)))
+def test_errors_that_pods_do_not_cure_leave_no_small_service_at_its_maximum(seed):
+    """The load rises during the test, and few runs fail in one window."""
+    service = Threaded(0.6, threads=inf, pods=2, error_ratio=0.04, seed=seed)
+    service.policy = replace(service.policy, replicas=replace(service.policy.replicas, max=10))
+    service.run(1100)
+    service.rate = 1.0
+    service.run(1900)
+    assert max(service.replicas()) > 3
+    assert fmean(service.replicas(since=2400)) < 7
+
+
 def test_errors_within_the_objective_get_no_test():
     service = Threaded(20.0, threads=inf, pods=30, seconds=5.0, error_ratio=0.005, workers={"initial": 8}).run(1200)
     assert Reason.ERROR_OBJECTIVE not in reasons(service)
