@@ -214,9 +214,10 @@ def _give_up(ctx: DecisionContext, search: Search, episode: Episode, harm: Outco
     reference = episode.reference
     # The load of the reference was no worse than the current one, so a scale-in may return to it at once.
     search = replace(search, good=max(search.good, reference.load), limit=episode.limit_before)
-    # The times are those of single windows, so the higher ones leave room for their noise.
+    # Both measurements are noisy. If the lower one were tolerated, the usual harm could soon start another test.
     outcome = replace(
         harm,
+        error_ratio=max(reference.error_ratio, harm.error_ratio),
         latency_seconds=max(reference.latency_seconds, harm.latency_seconds),
         run_seconds=max(reference.run_seconds, harm.run_seconds),
     )
