@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from itertools import islice
 
-from agentscaler_cli.simulate.engine.model import Growth, Routing, ServiceModel, Variant
+from agentscaler_cli.simulate.engine.model import Growth, Routing, ServiceModel, Variant, Workers
+from agentscaler_cli.simulate.operator_policy import product_policy
 from agentscaler_cli.simulate.traces.suite import SUITE, Load
 from benchmarks.control.cells import PRODUCT, Entry, Group
 from benchmarks.control.contest import Arm, group
@@ -76,6 +77,7 @@ _LARGE_RUNS = service(AGENT.with_memory(BASE_MB, 40))
 _TASKS, _WAVES = _trace("agent_day", 3), Profile(bursts(2, 6, 120))
 _LATE_BURST = Profile(((0, 3), (2700, 3), (2701, 9), (3000, 9), (3001, 3), (HOUR, 3)))
 _LULL = ((1, 6), (630, 6), (631, 1), (900, 1))
+_POLICY = product_policy(Workers.FREE, MAX_REPLICAS)
 _CACHE = replace(FREE, cache_bytes=256 * 2**20, sticky=True)
 
 BURSTY = Exercise("bursty", "`autothrottle_bursty`, random routing, free workers", _BURSTY, _RANDOM)
@@ -126,9 +128,11 @@ LONG_RUNS_POOL = Exercise(
 )
 SPARE_PODS_POOL = Exercise(
     "spare-pods-pool",
-    "pool of 4, runs of 10 s, 0.6 runs/s for 20 minutes, starts with 3 pods",
-    Profile(steady(0.6, 1200), 10, sigma=0.2),
+    "pool of 4, runs of 10 s, 0.5 runs/s for 15 minutes, 3 pods at first, no stated capacity; ten times the seeds",
+    Profile(steady(0.5, 900), 10, sigma=0.2),
     replace(service(replace(AGENT, pool_size=4)), first_replicas=3, warm_up_seconds=0),
+    parameters=(("policy", replace(_POLICY, workers=replace(_POLICY.workers, initial=None))),),
+    seed_factor=10,
 )
 TIGHT_LATENCY = replace(
     scenario("pool-of-4"),
