@@ -14,7 +14,7 @@ from benchmarks.control.loads import AnyLoad
 from benchmarks.control.plan import FREE, FROZEN, HEAVY
 from benchmarks.control.population import TUNING_SEEDS, Kind, agent
 from benchmarks.control.profiles import HOUR, Profile, bursts, steady
-from benchmarks.control.scenarios import AGENT, BASE_MB, LIMIT_MB, MAX_REPLICAS, SCENARIOS, Parameters, service
+from benchmarks.control.scenarios import AGENT, BASE_MB, LIMIT_MB, MAX_REPLICAS, SCENARIOS, service
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,7 @@ class Exercise:
     description: str
     load: AnyLoad | RandomAgents
     variant: Variant = FREE
-    parameters: Parameters = ()
+    parameters: tuple[tuple[str, object], ...] = ()
     """Arguments of `Agentscaler`."""
     seed_factor: int = 1
     """A load whose results vary much runs on this multiple of the seeds."""
