@@ -145,7 +145,10 @@ class Service:
 
 
 def slow(service: Service) -> None:
-    """A pod serves one run at a time. Both targets are bucket boundaries, and the stricter one allows hardly a wait."""
+    """A pod serves one run at a time. Both targets are bucket boundaries.
+
+    The stricter target is below the run time, so that it is clearly missed however many pods met the first one.
+    """
     seconds = service.pace.run_seconds
     objectives = {"latency": {"targetMilliseconds": round(3000 * seconds)}}
     service.start(2, 1.6, objectives, POOL_SIZE=1, RUN_SECONDS=0.8 * seconds)
@@ -153,7 +156,7 @@ def slow(service: Service) -> None:
         "latency", "LatencyObjective", lambda: 0 < (service.recent_runs()["latency_seconds"]["p95"] or 0) <= 3 * seconds
     )
     before = service.replicas
-    service.patch({"objectives": {"latency": {"targetMilliseconds": round(1000 * seconds)}}})
+    service.patch({"objectives": {"latency": {"targetMilliseconds": round(500 * seconds)}}})
     service.wait("more pods for a stricter target", lambda: service.replicas > before and "latency" in service.missed)
 
 
