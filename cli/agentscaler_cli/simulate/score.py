@@ -153,7 +153,9 @@ def score(
     hindsight_hours: float | None = None,
 ) -> Row:
     """Compute the row of a finished simulation."""
-    state, workload, variant = world.state, world.workload, world.variant
+    state = world.state
+    workload = world.workload
+    variant = world.variant
     n, hours = len(workload), workload.duration_seconds / 3600
     ints = {name: int(state.ints[index]) for name, index in _COUNTS.items()}
     outages = workload.outages
@@ -165,7 +167,8 @@ def score(
     p50, p95 = np.percentile(latency, [50, 95]).tolist() if len(latency) else (None, None)
     pod_seconds = 3600 * replica_hours - world.warm_up_pod_seconds
 
-    avoidable, quick = measured & (state.doomed == 0), state.service <= variant.model.quick_seconds
+    avoidable = measured & (state.doomed == 0)
+    quick = state.service <= variant.model.quick_seconds
     long, felt = (
         avoidable & ~quick,
         np.where(state.fate == layout.DONE, state.latency, variant.model.queue_timeout_seconds),
@@ -244,7 +247,8 @@ def _wasted_when_down(world: World) -> int:
 
 def _longest_late_period(world: World) -> float:
     """Return the longest stretch of minutes in which more than 1 % of arrivals waited too long, in seconds."""
-    state, arrival = world.state, world.workload.requests["arrival"]
+    state = world.state
+    arrival = world.workload.requests["arrival"]
     minute = (arrival // 60).astype(np.int64)
     late = (state.wait > state.constants[layout.LATE_AFTER]).astype(np.float64)
     offered = np.bincount(minute)

@@ -106,7 +106,8 @@ def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: flo
 
     billed = np.interp(edges, seconds, [0.0, *noted.pod_seconds, 3600.0 * replica_hours])
     kills = np.interp(edges, seconds, [0.0, *noted.oom_kills, float(s.ints[layout.OOM_KILLS])])
-    spared, fates = s.doomed == 0, {"timed_out": layout.TIMED_OUT, "failed": layout.FAILED, "killed": layout.KILLED}
+    spared = s.doomed == 0
+    fates = {"timed_out": layout.TIMED_OUT, "failed": layout.FAILED, "killed": layout.KILLED}
     fates["refused"] = layout.REFUSED
     fate = np.where(s.fate == layout.ABANDONED, layout.TIMED_OUT, s.fate)
     badly = np.isin(fate, list(fates.values()))
