@@ -19,7 +19,7 @@ _NO_PODS = Returns(0)
 RULES: dict[str, Replacement] = {
     "pods for the limit of the search": (_SEARCH + "results.replicas", _NO_PODS),
     "scale-in by small steps": (_SEARCH + "results.fewest_replicas", _NO_PODS),
-    "planning for the runs of the good load": (_SEARCH + "results.earned_runs", Returns(0.0)),
+    "planning for the runs of the good rate": (_SEARCH + "results.earned_runs", Returns(0.0)),
     "no pods that would be idle": (_SEARCH + "results.most_useful_replicas", Returns(2 * MAX_REPLICAS)),
     "ignoring runs after a disturbance": (_SEARCH + "learning._is_disturbed", _NO),
     "waiting until a miss has lasted": (_SEARCH + "harm._has_miss_lasted", _YES),

@@ -133,8 +133,8 @@ class Actions:
     def reversals(self) -> int:
         """The number of changes that go against another change within the previous five minutes."""
         count = 0
-        for i, (at, change) in enumerate(self.replicas):
-            for before, other in reversed(self.replicas[:i]):
+        for index, (at, change) in enumerate(self.replicas):
+            for before, other in reversed(self.replicas[:index]):
                 if at - before >= REVERSAL_SECONDS:
                     break
                 if change * other < 0:
@@ -156,8 +156,9 @@ def score(
     state = world.state
     workload = world.workload
     variant = world.variant
-    n, hours = len(workload), workload.duration_seconds / 3600
-    ints = {name: int(state.ints[index]) for name, index in _COUNTS.items()}
+    offered = len(workload)
+    hours = workload.duration_seconds / 3600
+    counts = {name: int(state.ints[index]) for name, index in _COUNTS.items()}
     outages = workload.outages
     in_outage = int((outages.share_at(workload.requests["arrival"]) > 0).sum())
     minutes = float((outages.end - outages.begin).sum()) / 60
@@ -169,13 +170,11 @@ def score(
 
     avoidable = measured & (state.doomed == 0)
     quick = state.service <= variant.model.quick_seconds
-    long, felt = (
-        avoidable & ~quick,
-        np.where(state.fate == layout.DONE, state.latency, variant.model.queue_timeout_seconds),
-    )
+    long = avoidable & ~quick
+    client_seconds = np.where(state.fate == layout.DONE, state.latency, variant.model.queue_timeout_seconds)
 
     def percent(count: int) -> float:
-        return 100.0 * count / n
+        return 100.0 * count / offered
 
     return Row(
         trace=workload.name,
@@ -186,7 +185,7 @@ def score(
         startup=variant.startup.value,
         outages=variant.outages,
         scrape_seconds=variant.scrape_seconds,
-        late_percent=percent(ints["late"] + ints["timed_out"]),
+        late_percent=percent(counts["late"] + counts["timed_out"]),
         violation_percent=percent(int(state.ints[layout.VIOLATIONS])),
         cost_ratio=replica_hours / clairvoyant_hours if clairvoyant_hours else None,
         cost_ratio_hindsight=replica_hours / hindsight_hours if hindsight_hours else None,
@@ -195,9 +194,9 @@ def score(
         reversals_per_hour=actions.reversals / hours,
         worker_changes_per_hour=actions.workers / hours,
         oom_kills=int(state.ints[layout.OOM_KILLS]),
-        lost_percent=percent(ints["lost"]),
+        lost_percent=percent(counts["lost"]),
         wasted_calls_percent=100.0 * int(state.ints[layout.WASTED_CALLS]) / in_outage if in_outage else 0.0,
-        offered=n,
+        offered=offered,
         unavoidable_percent=percent(int(state.ints[layout.UNAVOIDABLE])),
         lost_seconds=float(state.world[layout.LOST_SECONDS]),
         wasted_calls=int(state.ints[layout.WASTED_CALLS]),
@@ -212,10 +211,10 @@ def score(
         failed_percent=100.0 * int((state.fate[measured] > layout.DONE).sum()) / max(int(measured.sum()), 1),
         mean_pods=pod_seconds / (workload.duration_seconds - variant.warm_up_seconds),
         crowded_percent=percent(int(state.ints[layout.CROWDED_N])),
-        long_p95_seconds=_p95(felt[long]),
-        quick_p95_seconds=_p95(felt[avoidable & quick]),
+        long_p95_seconds=_p95(client_seconds[long]),
+        quick_p95_seconds=_p95(client_seconds[avoidable & quick]),
         long_failed_percent=100.0 * int((state.fate[long] != layout.DONE).sum()) / max(int(long.sum()), 1),
-        **ints,
+        **counts,
     )
 
 
@@ -234,7 +233,8 @@ _COUNTS = {
 
 
 def _billed(world: World) -> float | None:
-    fresh, cached = (float(world.state.world[n]) for n in (layout.TOKENS_FRESH, layout.TOKENS_CACHED))
+    fresh = float(world.state.world[layout.TOKENS_FRESH])
+    cached = float(world.state.world[layout.TOKENS_CACHED])
     return 100.0 * (fresh + CACHED_PRICE * cached) / (fresh + cached) if fresh + cached > 0 else None
 
 

@@ -88,16 +88,17 @@ def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: flo
         replica_hours: The total of the simulation.
         step_seconds: The step length of the result.
     """
-    s, workload = world.state, world.workload
-    n = max(1, ceil(workload.duration_seconds / step_seconds))
-    step = np.minimum((s.arrival / step_seconds).astype(np.int64), n - 1)
+    state = world.state
+    workload = world.workload
+    step_count = max(1, ceil(workload.duration_seconds / step_seconds))
+    step = np.minimum((state.arrival / step_seconds).astype(np.int64), step_count - 1)
 
     def count(chosen: Bools) -> Floats:
-        counts: Floats = np.bincount(step[chosen], minlength=n).astype(np.float64)
+        counts: Floats = np.bincount(step[chosen], minlength=step_count).astype(np.float64)
         return counts
 
     seconds = np.array([0.0, *noted.seconds, workload.duration_seconds])
-    edges = np.minimum(np.arange(n + 1) * step_seconds, workload.duration_seconds)
+    edges = np.minimum(np.arange(step_count + 1) * step_seconds, workload.duration_seconds)
     last = np.clip(np.searchsorted(seconds[1:-1], edges[1:], side="right") - 1, 0, None)
 
     def gauge(values: Sequence[float]) -> Floats:
@@ -105,18 +106,17 @@ def steps(world: World, noted: Timeline, replica_hours: float, step_seconds: flo
         return known
 
     billed = np.interp(edges, seconds, [0.0, *noted.pod_seconds, 3600.0 * replica_hours])
-    kills = np.interp(edges, seconds, [0.0, *noted.oom_kills, float(s.ints[layout.OOM_KILLS])])
-    spared = s.doomed == 0
-    fates = {"timed_out": layout.TIMED_OUT, "failed": layout.FAILED, "killed": layout.KILLED}
-    fates["refused"] = layout.REFUSED
-    fate = np.where(s.fate == layout.ABANDONED, layout.TIMED_OUT, s.fate)
-    badly = np.isin(fate, list(fates.values()))
+    kills = np.interp(edges, seconds, [0.0, *noted.oom_kills, float(state.ints[layout.OOM_KILLS])])
+    spared = state.doomed == 0
+    fates = {"timed_out": layout.TIMED_OUT, "failed": layout.FAILED, "killed": layout.KILLED, "refused": layout.REFUSED}
+    fate = np.where(state.fate == layout.ABANDONED, layout.TIMED_OUT, state.fate)
+    unsuccessful = np.isin(fate, list(fates.values()))
     return Steps(
         step_seconds=step_seconds,
-        arrivals=np.bincount(step, minlength=n).astype(np.float64),
-        late=count(spared & ~badly & (s.wait > s.constants[layout.LATE_AFTER])),
+        arrivals=np.bincount(step, minlength=step_count).astype(np.float64),
+        late=count(spared & ~unsuccessful & (state.wait > state.constants[layout.LATE_AFTER])),
         **{name: count(spared & (fate == value)) for name, value in fates.items()},
-        unavoidable=count(~spared & badly),
+        unavoidable=count(~spared & unsuccessful),
         running=gauge(noted.running),
         queued=gauge(noted.queued),
         ordered=gauge(noted.wanted),
@@ -137,15 +137,15 @@ def joined(pieces: Sequence[tuple[float, Steps]], total_seconds: float) -> Steps
         total_seconds: Length of the axis.
     """
     width = pieces[0][1].step_seconds
-    n = ceil(total_seconds / width)
+    step_count = ceil(total_seconds / width)
     by_name: dict[str, Floats] = {}
     for field in fields(Steps):
         if field.name == "step_seconds":
             continue
-        values = np.full(n, np.nan if field.name in _GAUGES else 0.0)
+        values = np.full(step_count, np.nan if field.name in _GAUGES else 0.0)
         for start, piece in pieces:
             first = round(start / width)
-            part = getattr(piece, field.name)[: n - first]
+            part = getattr(piece, field.name)[: step_count - first]
             values[first : first + len(part)] = part
         by_name[field.name] = values
     return Steps(step_seconds=width, **by_name)
@@ -163,78 +163,79 @@ class Loss:
     reason: str
 
 
-def losses(t: Steps, most: int = LOSS_MINUTES) -> list[Loss]:
+def losses(series: Steps, most: int = LOSS_MINUTES) -> list[Loss]:
     """Return the minutes with the most violations, worst first, each with its cause."""
-    violations = t.violations
+    violations = series.violations
     total = violations.sum()
     if total <= 0:
         return []
-    per_minute = max(1, round(60.0 / t.step_seconds))
+    per_minute = max(1, round(60.0 / series.step_seconds))
     starts = np.arange(0, len(violations), per_minute)
     sums = np.add.reduceat(violations, starts)
     order = np.argsort(-sums, kind="stable")[:most]
     return [
         Loss(
-            float(starts[i] * t.step_seconds),
-            int(sums[i]),
-            float(100.0 * sums[i] / total),
-            _reason(t, int(starts[i]), int(min(starts[i] + per_minute, len(violations)))),
+            float(starts[minute] * series.step_seconds),
+            int(sums[minute]),
+            float(100.0 * sums[minute] / total),
+            _reason(series, int(starts[minute]), int(min(starts[minute] + per_minute, len(violations)))),
         )
-        for i in order
-        if sums[i] > 0
+        for minute in order
+        if sums[minute] > 0
     ]
 
 
-def shortened(t: Steps, most: int) -> Steps:
+def shortened(series: Steps, most: int) -> Steps:
     """Merge steps until at most `most` remain. Counts add up, gauges keep their last value, the queue its peak."""
-    width = -(-len(t.arrivals) // most)
+    width = -(-len(series.arrivals) // most)
     if width <= 1:
-        return t
-    starts = np.arange(0, len(t.arrivals), width)
-    ends = np.minimum(starts + width, len(t.arrivals)) - 1
+        return series
+    starts = np.arange(0, len(series.arrivals), width)
+    ends = np.minimum(starts + width, len(series.arrivals)) - 1
     by_name: dict[str, Floats] = {}
-    for field in fields(t):
-        values = getattr(t, field.name)
+    for field in fields(series):
+        values = getattr(series, field.name)
         if field.name in _GAUGES - {"queued"}:
             by_name[field.name] = values[ends]
         elif field.name in {"queued", "outage"}:
             by_name[field.name] = np.fmax.reduceat(values, starts)
         elif field.name != "step_seconds":
             by_name[field.name] = np.add.reduceat(values, starts)
-    return Steps(step_seconds=t.step_seconds * width, **by_name)
+    return Steps(step_seconds=series.step_seconds * width, **by_name)
 
 
-def _reason(t: Steps, first: int, last: int) -> str:
+def _reason(series: Steps, first: int, last: int) -> str:
     """Explain the violations in the steps from `first` up to `last`."""
-    sums = {name: float(getattr(t, name)[first:last].sum()) for name in _VIOLATIONS}
+    sums = {name: float(getattr(series, name)[first:last].sum()) for name in _VIOLATIONS}
     worst = max(sums, key=lambda name: sums[name])
-    outage = float(t.outage[first:last].max())
+    outage = float(series.outage[first:last].max())
     if worst == "killed":
-        soon = int(t.oom_kills[first : last + round(AFTERWARDS_SECONDS / t.step_seconds)].sum())
+        soon = int(series.oom_kills[first : last + round(AFTERWARDS_SECONDS / series.step_seconds)].sum())
         if soon:
             return f"OOM kills of {_pods(soon)}."
-        if t.oom_kills.any():
+        if series.oom_kills.any():
             return "Long runs were lost later, in an OOM kill or at the end of their pod's grace period."
         return "Runs were still in flight when their pod's grace period ended."
     if worst == "refused":
         return f"Circuit breakers rejected runs. {_provider(outage)}"
     if worst == "failed":
         return f"Provider calls failed. {_provider(outage)}"
-    return _waiting(t, first, last) + (f" {_provider(outage)}" if outage > 0 else "")
+    return _waiting(series, first, last) + (f" {_provider(outage)}" if outage > 0 else "")
 
 
 def _provider(outage: float) -> str:
     return f"An outage failed {100 * outage:.0f} % of the calls." if outage > 0 else "There was no outage."
 
 
-def _waiting(t: Steps, first: int, last: int) -> str:
+def _waiting(series: Steps, first: int, last: int) -> str:
     """Explain why requests waited."""
-    per_minute = max(1, round(60.0 / t.step_seconds))
-    now = _rate(t, first, last)
-    before = _rate(t, max(0, first - 2 * per_minute), max(first - per_minute, 0))
-    coming = float((t.ordered[first:last] - t.ready[first:last]).max())
-    slots, busy = float(t.slots[first:last].min()), float(t.running[first:last].max())
-    lost = float(t.oom_kills[max(0, first - 2 * per_minute) : last].sum())
+    per_minute = max(1, round(60.0 / series.step_seconds))
+    now = _rate(series, first, last)
+    before = _rate(series, max(0, first - 2 * per_minute), max(first - per_minute, 0))
+    coming = float((series.ordered[first:last] - series.ready[first:last]).max())
+    slots = float(series.slots[first:last].min())
+    busy = float(series.running[first:last].max())
+    lost = float(series.oom_kills[max(0, first - 2 * per_minute) : last].sum())
     have = f"{busy:.0f} of {slots:.0f} worker slots were busy."
     if lost > 0:
         return f"{_pods(lost)} restarted after an OOM kill. {have}"
@@ -252,6 +253,6 @@ def _pods(count: float) -> str:
     return f"{count:.0f} pod{'' if round(count) == 1 else 's'}"
 
 
-def _rate(t: Steps, first: int, last: int) -> float:
-    seconds = (last - first) * t.step_seconds
-    return float(t.arrivals[first:last].sum()) / seconds if seconds > 0 else 0.0
+def _rate(series: Steps, first: int, last: int) -> float:
+    seconds = (last - first) * series.step_seconds
+    return float(series.arrivals[first:last].sum()) / seconds if seconds > 0 else 0.0

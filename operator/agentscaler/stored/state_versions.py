@@ -75,7 +75,7 @@ def _drop_trials(plain: Plain) -> None:
 
 
 def _merge_searches(plain: Plain) -> None:
-    """Merge the experiment with more pods and the served load into `search`, so that their pods stay.
+    """Merge the experiment with more pods and the served rate into `search`, so that their pods stay.
 
     A test in progress is dropped. Its pods stay for an hour, as those of a finished test do.
     """
@@ -90,7 +90,7 @@ def _merge_searches(plain: Plain) -> None:
     if run_seconds := served.get("run_seconds"):
         search["good"] = served.get("runs_per_pod", 0.0) / run_seconds
         search["usual"] = {"load": search["good"], "run_seconds": run_seconds}
-    if "pause" in served and "limit" not in search and search.get("good"):  # A step beyond that load has done harm.
+    if "pause" in served and "limit" not in search and search.get("good"):  # A step beyond that rate has done harm.
         search |= {"limit": search["good"], "sign": "waits", "pause": served["pause"]}
     if experiment or served:
         plain["search"] = search

@@ -100,15 +100,15 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
         yield "Concurrency ceiling", "not known yet"
     if capacity.has_cohort_counters is False:
         yield "Conservative sizing", UNMEASURED
-    if (load := state.search.limit) > 0:
-        yield "Load per pod", f"at most {60 * load:.3g} runs a minute, because {_HARMS[state.search.sign]} above that"
+    if (limit := state.search.limit) > 0:
+        yield "Rate per pod", f"at most {60 * limit:.3g} runs a minute, because {_HARMS[state.search.sign]} above that"
 
 
 def _seen_rows(state: ControllerState) -> Iterator[tuple[str, str]]:
     """Describe the evidence for pods that export only their own metrics."""
     yield "Capacity", f"unknown; a pod was seen to hold at least {counted(round(state.peak.runs), 'run')}"
-    if load := state.search.good:
-        yield "Served load", f"{60 * load:.3g} runs a minute per pod; scale-in exceeds it only in small steps"
+    if good_rate := state.search.good:
+        yield "Served rate", f"{60 * good_rate:.3g} runs a minute per pod; scale-in exceeds it only in small steps"
 
 
 def unseen_calls_rows(capacity: Capacity, limits: Collection[str]) -> Iterator[tuple[str, str]]:

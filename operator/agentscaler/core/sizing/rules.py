@@ -48,7 +48,7 @@ class Rule(Enum):
         (Reason.LATENCY_OBJECTIVE, Reason.ERROR_OBJECTIVE, Reason.CAPACITY_TRIAL),
         "To run fewer pods, let a pod serve more runs, or relax spec.objectives. The operator retests the limit.",
     )
-    """Keep the load per pod below one at which runs have failed or become slow, if more pods have helped."""
+    """Keep the rate per pod below one at which runs have failed or become slow, if more pods have helped."""
     MEMORY_OF_RUNS = (
         (Reason.MEMORY_LIMITED,),
         "Raise the container's memory limit, or add spec.gate, which limits the runs in a pod.",

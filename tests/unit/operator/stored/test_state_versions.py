@@ -76,7 +76,7 @@ def test_the_experiment_and_the_served_load_become_the_search():
         limit=0.25,
         sign=Sign.ERRORS,
         pause=Pause(START, 3600.0),
-        usual=Outcome(load=0.2, run_seconds=10.0),
+        usual=Outcome(pod_rate=0.2, run_seconds=10.0),
         version="agent:1",
         targets="0.01 30",
     )

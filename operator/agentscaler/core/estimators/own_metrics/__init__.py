@@ -7,6 +7,6 @@ little more load than it has been seen to serve.
 - `peak` tracks the most runs that any pod has held at once, and plans each pod for clearly fewer.
 - `busiest_pod` reads those runs from the metrics.
 
-`estimators.search` remembers the load per pod that has worked, and lets a scale-in exceed it only by small steps.
+`estimators.search` remembers the rate per pod that has worked, and lets a scale-in exceed it only by small steps.
 `estimators.scrapes` measures how long requests wait for a thread. It also applies if the user has stated the capacity.
 """

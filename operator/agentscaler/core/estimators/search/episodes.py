@@ -1,12 +1,12 @@
 """How far does a harm lower the limit, and do the added pods help?
 
-The first harm of an episode is its *reference*. Each harm lowers the limit, which adds pods. Once the load has about
-halved, the latest harm is compared with the reference:
+The first harm of an episode is its *reference*. Each harm lowers the limit, which adds pods. Once the pod rate has
+about halved, the latest harm is compared with the reference:
 
     it has shrunk      ->  pods help. It becomes the new reference, and the episode goes on.
     it has not shrunk  ->  the pods leave again, and the harm is tolerated for one to six hours.
 
-Smaller changes of the load are not judged, because their effect is too hard to tell from noise.
+Smaller changes of the pod rate are not judged, because their effect is too hard to tell from noise.
 
 Invariant: unless a harm shrinks, the pods about double. They triple only if few runs leave the verdict open.
 
@@ -22,7 +22,7 @@ from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.evidence import ERROR_EFFECT_FACTOR, ERROR_SHARE, mean_of, target
 from agentscaler.core.estimators.search.harm import is_on_trial
-from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, most_useful_replicas, steady_rate
+from agentscaler.core.estimators.search.results import SAME_RATE_FACTOR, most_useful_replicas, steady_rate
 from agentscaler.core.estimators.slo import latency, misses
 from agentscaler.core.estimators.slo.significance import exceeds
 from agentscaler.core.model.context import DecisionContext
@@ -31,7 +31,7 @@ from agentscaler.core.model.search import Episode, Outcome, Search, Sign, Tolera
 from agentscaler.core.model.values import replace
 
 MARGIN = 1.15
-"""The factor by which the limit is below a load that has done harm."""
+"""The factor by which the limit is below a pod rate that has done harm."""
 
 GROSS_MARGIN = 1.5
 """The same for a *gross* harm, which is far above a target."""
@@ -43,7 +43,7 @@ GROSS_FAILURES = 2.0
 """With few runs, one or two failures exceed any ratio."""
 
 HALVED_FACTOR = 1.8
-"""The factor by which the load has to fall before the effect is judged. Two gross harms reach it."""
+"""The factor by which the pod rate has to fall before the effect is judged. Two gross harms reach it."""
 
 FEW_RUNS = 100.0
 """A reference with fewer runs is so noisy that only a larger effect shows."""
@@ -75,8 +75,8 @@ def after_harm(ctx: DecisionContext, search: Search, window: Outcome, sign: Sign
 
     harm = _with_mean_errors(episode, window)
     has_shrunk = is_worse(ctx, episode.reference, harm) or scrapes.is_wait_noticeable(ctx)
-    load_for_verdict = episode.reference.load / _factor_for_verdict(ctx, episode.reference, harm)
-    is_verdict_due = harm.load <= load_for_verdict
+    rate_for_verdict = episode.reference.pod_rate / _factor_for_verdict(ctx, episode.reference, harm)
+    is_verdict_due = harm.pod_rate <= rate_for_verdict
     if is_verdict_due and not has_shrunk:
         return _give_up(ctx, search, episode, harm, Verdict.NO_EFFECT)
     if ctx.target.replicas >= most_useful_replicas(ctx):
@@ -87,9 +87,9 @@ def after_harm(ctx: DecisionContext, search: Search, window: Outcome, sign: Sign
     # The mean errors lag behind a harm that shrinks, and those of one window exaggerate a small one.
     milder = min(harm, window, key=lambda outcome: outcome.error_ratio)
     if has_shrunk:
-        limit = harm.load / _margin(ctx, milder)
+        limit = harm.pod_rate / _margin(ctx, milder)
     else:  # These pods may be wasted. Add those that the verdict needs and no more, at once, so that it comes soon.
-        limit = min(load_for_verdict / SAME_LOAD_FACTOR, harm.load / MARGIN)
+        limit = min(rate_for_verdict / SAME_RATE_FACTOR, harm.pod_rate / MARGIN)
     limit = max(limit, search.limit / MAX_FALL_FACTOR)
 
     if is_verdict_due:
@@ -128,7 +128,7 @@ def _has_higher_odds(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> 
 
 
 def _begin(ctx: DecisionContext, search: Search, harm: Outcome, sign: Sign) -> Search:
-    """Begin an episode. After a failed trial, the harmless load is near, so a small margin and a long pause follow."""
+    """Begin an episode. After a failed trial, the harmless rate is near, so a small margin and a long pause follow."""
     was_on_trial = is_on_trial(search, harm)
     margin = MARGIN if was_on_trial else _margin(ctx, harm)
     pause = search.pause
@@ -136,7 +136,7 @@ def _begin(ctx: DecisionContext, search: Search, harm: Outcome, sign: Sign) -> S
         pause = pauses.next_pause(ctx, pause, pauses.LONG_WINDOWS if was_on_trial else pauses.SHORT_WINDOWS)
     reference = _as_reference(ctx, _with_errors_of_whole_miss(ctx, harm))
     episode = Episode(reference, ctx.target.replicas, search.limit)
-    return _lower_limit(replace(search, episode=episode, pause=pause), harm, harm.load / margin, sign)
+    return _lower_limit(replace(search, episode=episode, pause=pause), harm, harm.pod_rate / margin, sign)
 
 
 def _with_errors_of_whole_miss(ctx: DecisionContext, window: Outcome) -> Outcome:
@@ -148,14 +148,14 @@ def _with_errors_of_whole_miss(ctx: DecisionContext, window: Outcome) -> Outcome
 
 
 def _lower_limit(search: Search, harm: Outcome, limit: float, sign: Sign) -> Search:
-    """Lower the limit. A harm at a load that was calm just before may be an incident, so the good load then stays."""
-    is_load_to_blame = harm.load > MARGIN * search.usual.load
-    good = min(search.good, limit) if is_load_to_blame else search.good
+    """Lower the limit. A harm at a rate that was calm just before may be an incident, so the good rate then stays."""
+    is_rate_to_blame = harm.pod_rate > MARGIN * search.usual.pod_rate
+    good = min(search.good, limit) if is_rate_to_blame else search.good
     return replace(search, good=good, limit=min(limit, search.limit or inf), sign=sign)
 
 
 def _margin(ctx: DecisionContext, harm: Outcome) -> float:
-    """Return the factor by which a harm puts the limit below its load."""
+    """Return the factor by which a harm puts the limit below its pod rate."""
     gross_failures = (harm.error_ratio - GROSS_ERROR_FACTOR * target(ctx, Objective.ERROR_RATE)) * harm.runs
     is_far_too_slow = harm.latency_seconds > TIME_EFFECT_FACTOR * target(ctx, Objective.LATENCY)
     return GROSS_MARGIN if gross_failures > GROSS_FAILURES or is_far_too_slow else MARGIN
@@ -173,20 +173,22 @@ def _with_mean_errors(episode: Episode, window: Outcome) -> Outcome:
 def _with_current_reference(ctx: DecisionContext, search: Search, episode: Episode, window: Outcome) -> Episode:
     """Replace a reference that no longer describes the harm against which the pods are tested."""
     current = _as_reference(ctx, _with_errors_of_whole_miss(ctx, window))
-    has_load_outgrown_pods = current.load > episode.reference.load
-    if has_load_outgrown_pods:
+    has_demand_outgrown_pods = current.pod_rate > episode.reference.pod_rate
+    if has_demand_outgrown_pods:
         return Episode(current, episode.replicas_before, episode.limit_before)
     if not is_worse(ctx, window, episode.reference):
         return episode
     was_reference_the_onset = episode.since_reference.seconds < ctx.policy.window_seconds
     if was_reference_the_onset:
-        return Episode(replace(window, load=episode.reference.load), episode.replicas_before, episode.limit_before)
+        return Episode(
+            replace(window, pod_rate=episode.reference.pod_rate), episode.replicas_before, episode.limit_before
+        )
     # Another harm has begun. Its verdict must not remove the pods that were added for the first.
     return Episode(current, ctx.target.replicas, search.limit)
 
 
 def _factor_for_verdict(ctx: DecisionContext, reference: Outcome, harm: Outcome) -> float:
-    """Return the factor by which the load has to fall before the effect of the added pods is large enough to show."""
+    """Return the factor by which the pod rate has to fall before the effect of the added pods can show."""
     is_about_errors = reference.error_ratio > target(ctx, Objective.ERROR_RATE)
     if is_about_errors and not _has_higher_odds(ctx, reference, harm):
         # There is not even a trend that more pods could confirm. At the maximum, no larger test is possible.
@@ -195,8 +197,8 @@ def _factor_for_verdict(ctx: DecisionContext, reference: Outcome, harm: Outcome)
 
 
 def _as_reference(ctx: DecisionContext, harm: Outcome) -> Outcome:
-    """Give a harm the load of all current pods. Later harms count the fewest, so a halving is never overstated."""
-    return replace(harm, load=steady_rate(ctx) / max(ctx.target.replicas, 1))
+    """Give a harm the pod rate of all current pods. Later harms count the fewest, so a halving is never overstated."""
+    return replace(harm, pod_rate=steady_rate(ctx) / max(ctx.target.replicas, 1))
 
 
 def _stop_at_idle_pods(
@@ -212,8 +214,8 @@ def _stop_at_idle_pods(
 def _give_up(ctx: DecisionContext, search: Search, episode: Episode, harm: Outcome, verdict: Verdict) -> Search:
     """Tolerate a harm, and let the pods leave that were added since the reference."""
     reference = episode.reference
-    # The load of the reference was no worse than the current one, so a scale-in may return to it at once.
-    search = replace(search, good=max(search.good, reference.load), limit=episode.limit_before)
+    # The pod rate of the reference was no worse than the current one, so a scale-in may return to it at once.
+    search = replace(search, good=max(search.good, reference.pod_rate), limit=episode.limit_before)
     # Both measurements are noisy. If the lower one were tolerated, the usual harm could soon start another test.
     outcome = replace(
         harm,

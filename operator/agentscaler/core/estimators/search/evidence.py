@@ -56,13 +56,13 @@ def target(ctx: DecisionContext, objective: Objective) -> float:
 
 
 def last_window(ctx: DecisionContext) -> Outcome:
-    """Return what clients saw in the last metrics window, with the load of the fewest pods that it covers."""
+    """Return what clients saw in the last metrics window, with the pod rate of the fewest pods that it covers."""
     window_seconds = ctx.policy.window_seconds
     added_pods = sum(max(change.amount, 0) for change in ctx.state.changes if ctx.now - change.at < window_seconds)
     errors = measure_window(ctx, Objective.ERROR_RATE)
     seconds = measure_window(ctx, Objective.LATENCY)
     return Outcome(
-        load=steady_rate(ctx) / max(ctx.target.replicas - added_pods, 1),
+        pod_rate=steady_rate(ctx) / max(ctx.target.replicas - added_pods, 1),
         error_ratio=errors.value if errors else 0.0,
         latency_seconds=seconds.value if seconds else 0.0,
         run_seconds=(ctx.amount(SignalName.SERVICE_TIME_120) or run_seconds(ctx)) + hidden_wait_seconds(ctx),
@@ -93,7 +93,7 @@ def mean_of(tally: Tally) -> Outcome:
     if tally.seconds <= 0:
         return Outcome()
     return Outcome(
-        load=tally.summed_load / tally.seconds,
+        pod_rate=tally.summed_pod_rate / tally.seconds,
         error_ratio=tally.failed_runs / tally.runs if tally.runs > 0 else 0.0,  # All requests may have been quick.
         run_seconds=tally.summed_run_seconds / tally.seconds,
         runs=tally.runs,
@@ -108,7 +108,7 @@ def _clamped(excess: float) -> float:
 def _tallied(ctx: DecisionContext, tally: Tally, runs: float, window: Outcome) -> Tally:
     return Tally(
         seconds=tally.seconds + ctx.elapsed,
-        summed_load=tally.summed_load + ctx.elapsed * steady_rate(ctx) / max(ctx.target.replicas, 1),
+        summed_pod_rate=tally.summed_pod_rate + ctx.elapsed * steady_rate(ctx) / max(ctx.target.replicas, 1),
         runs=tally.runs + runs,
         failed_runs=tally.failed_runs + runs * window.error_ratio,
         summed_run_seconds=tally.summed_run_seconds + ctx.elapsed * window.run_seconds,

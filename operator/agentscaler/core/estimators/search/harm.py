@@ -1,9 +1,9 @@
-"""Do clients suffer from the current load?
+"""Do clients suffer from the current pod rate?
 
 An excess of failed or slow runs (see `evidence`) is a harm once the miss has lasted for a few minutes. Pods of unknown
-capacity have nothing else that protects them, so an OOM kill counts for them too. At a load that is on trial, so do two
-or three failed runs or a slowdown, and at once. Their own metrics may omit the wait for a thread, and then never show a
-missed objective.
+capacity have nothing else that protects them, so an OOM kill counts for them too. At a pod rate that is on trial, so do
+two or three failed runs or a slowdown, and at once. Their own metrics may omit the wait for a thread, and then never
+show a missed objective.
 
 Invariant: a single failed run is no harm.
 
@@ -17,7 +17,7 @@ from math import sqrt
 
 from agentscaler.core.estimators import scrapes
 from agentscaler.core.estimators.search.evidence import target
-from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR
+from agentscaler.core.estimators.search.results import SAME_RATE_FACTOR
 from agentscaler.core.estimators.slo import misses
 from agentscaler.core.estimators.slo.means import SLOWDOWN_FACTOR, is_slower_than
 from agentscaler.core.estimators.slo.measurement import SUSTAINED_WINDOWS
@@ -37,11 +37,11 @@ NEGLIGIBLE_ERROR_SHARE = 0.2
 
 def find_harm(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | None:
     """Return the first sign that clients suffer, or None if there is none."""
-    # Unless the load is suspect, the cause may be a brief incident, or a burst that the worker limit already handles.
-    is_load_suspect = ctx.has_unknown_capacity and (search.episode is not None or is_on_trial(search, window))
-    if search.error_excess >= 1 and (is_load_suspect or _has_miss_lasted(ctx, search, Objective.ERROR_RATE)):
+    # Unless the rate is suspect, the cause may be a brief incident, or a burst that the worker limit already handles.
+    is_rate_suspect = ctx.has_unknown_capacity and (search.episode is not None or is_on_trial(search, window))
+    if search.error_excess >= 1 and (is_rate_suspect or _has_miss_lasted(ctx, search, Objective.ERROR_RATE)):
         return Sign.ERRORS
-    if search.latency_excess >= 1 and (is_load_suspect or _has_miss_lasted(ctx, search, Objective.LATENCY)):
+    if search.latency_excess >= 1 and (is_rate_suspect or _has_miss_lasted(ctx, search, Objective.LATENCY)):
         return Sign.LATENCY
     if not ctx.has_unknown_capacity:
         return None
@@ -51,8 +51,8 @@ def find_harm(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | N
 
 
 def is_on_trial(search: Search, window: Outcome) -> bool:
-    """Return whether the load is above the good one, or above that of the last calm period."""
-    return 0 < SAME_LOAD_FACTOR * min(search.usual.load, search.good) < window.load
+    """Return whether the pod rate is above the good one, or above that of the last calm period."""
+    return 0 < SAME_RATE_FACTOR * min(search.usual.pod_rate, search.good) < window.pod_rate
 
 
 def unusual_failures(ctx: DecisionContext, search: Search, outcome: Outcome) -> float:
@@ -76,11 +76,11 @@ def _has_load_killed_pod(ctx: DecisionContext) -> bool:
 
 
 def _failed_trial(ctx: DecisionContext, search: Search, window: Outcome) -> Sign | None:
-    """Return the sign that a load on trial is too high, or None."""
+    """Return the sign that a pod rate on trial is too high, or None."""
     if unusual_failures(ctx, search, window) > TRIAL_FAILURES:
         return Sign.ERRORS
     are_runs_slower = is_slower_than(ctx, SLOWDOWN_FACTOR * search.expected.run_seconds)
-    # Run times also vary with the provider, so they count only against a load that has never been calm.
-    if window.load > search.good and (are_runs_slower or scrapes.is_wait_harmful(ctx)):
+    # Run times also vary with the provider, so they count only against a pod rate that has never been calm.
+    if window.pod_rate > search.good and (are_runs_slower or scrapes.is_wait_harmful(ctx)):
         return Sign.WAITS
     return None

@@ -2,10 +2,10 @@
 
 It first discards what no longer applies. It then counts the latest runs, and acts on a harm or on a complete period.
 
-A *disturbance* is an event after which the signals say nothing about the current load for a while: added pods, a burst,
-or a problem that other rules handle.
+A *disturbance* is an event after which the signals say nothing about the current pod rate for a while: added pods, a
+burst, or a problem that other rules handle.
 
-Invariant: a problem that pods cannot cure, such as a provider outage, is no evidence for or against a load.
+Invariant: a problem that pods cannot cure, such as a provider outage, is no evidence for or against a pod rate.
 
 For example, a harm raises 4 pods to 6 at 12:00. They are ready at 12:01, and runs take a minute. The runs from before
 have ended at 12:02, and have left the metrics window at 12:04. The search counts runs again from then on.
@@ -29,13 +29,13 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.values import replace
 
 SHARE_KEPT_AFTER_RELEASE = 2 / 3
-"""The share of the good load that still counts for a new version of the agent, which may serve fewer runs."""
+"""The share of the good rate that still counts for a new version of the agent, which may serve fewer runs."""
 
 
 def take_over_latency_limit(ctx: DecisionContext) -> ControllerState:
     """Convert the limit on the runs per pod that early operators stored, so that an upgrade removes no pods.
 
-    For example, a limit of 4 runs per pod that take 10 s each is a load of 0.4.
+    For example, a limit of 4 runs per pod that take 10 s each is a pod rate of 0.4.
     """
     old_limit = ctx.state.latency_limit
     if old_limit is None or run_seconds(ctx) <= 0:
@@ -45,7 +45,7 @@ def take_over_latency_limit(ctx: DecisionContext) -> ControllerState:
 
 
 def learn_search(ctx: DecisionContext) -> Search:
-    """Add the last pass to the evidence, and move the good load or the limit if that suffices."""
+    """Add the last pass to the evidence, and move the good rate or the limit if that suffices."""
     search = _without_outdated_results(ctx, ctx.state.search)
     work = ctx.work
     if work is None or not _are_runs_known(ctx):
@@ -100,7 +100,7 @@ def _are_runs_known(ctx: DecisionContext) -> bool:
 
 
 def _is_disturbed(ctx: DecisionContext, search: Search, work: Work) -> bool:
-    """Return whether the signals say nothing about the current load."""
+    """Return whether the signals say nothing about the current pod rate."""
     pods_cannot_help = provider.is_failing(ctx) or bottleneck.is_shared(ctx) or ctx.state.routing.uneven
     # Pods that wait for a node must not count as pods that have not helped.
     awaits_pods = search.episode is not None and bool(starting_pods(ctx))

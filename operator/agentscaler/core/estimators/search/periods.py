@@ -1,12 +1,12 @@
 """What follows from a period without harm?
 
-A calm period raises the good load, and allows one step. After a pause, it also raises a limit that keeps pods, so that
+A calm period raises the good rate, and allows one step. After a pause, it also raises a limit that keeps pods, so that
 pods which are no longer needed leave again. A period with a warning allows no step for half an hour.
 
-A harm at a load that was calm just before may have been an *incident*, such as a slow provider. If the limit has fallen
-far below the good load, it returns there as soon as runs are as fast as usual.
+A harm at a pod rate that was calm just before may have been an *incident*, such as a slow provider. If the limit has
+fallen far below the good rate, it returns there as soon as runs are as fast as usual.
 
-Invariant: the good load rises only to a load that was calm for a whole period.
+Invariant: the good rate rises only to a pod rate that was calm for a whole period.
 
 For example, 4 pods are good for 2 runs per second when a provider slows down, and three harms raise them to 14. When a
 period is calm and runs are as fast as usual, the service returns to 4 pods.
@@ -20,7 +20,7 @@ from agentscaler.core.estimators.search import pauses
 from agentscaler.core.estimators.search.episodes import GROSS_MARGIN, more_runs_fail
 from agentscaler.core.estimators.search.evidence import LATENCY_EFFECT_FACTOR, mean_of, target
 from agentscaler.core.estimators.search.harm import unusual_failures
-from agentscaler.core.estimators.search.results import SAME_LOAD_FACTOR, STEP_FACTOR, after_step, replicas, verdict_on
+from agentscaler.core.estimators.search.results import SAME_RATE_FACTOR, STEP_FACTOR, after_step, replicas, verdict_on
 from agentscaler.core.estimators.slo.means import SLOWDOWN_FACTOR, is_slower_than, run_seconds
 from agentscaler.core.estimators.slo.measurement import SUSTAINED_WINDOWS
 from agentscaler.core.model.context import DecisionContext
@@ -69,7 +69,7 @@ def after_period(ctx: DecisionContext, search: Search, period: Tally, window: Ou
 
 
 def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
-    """Raise the good load and perhaps the limit, and allow the next step."""
+    """Raise the good rate and perhaps the limit, and allow the next step."""
     # A harm within the objectives has no miss whose end would show that it is over.
     was_miss_tolerated = verdict_on(ctx, Objective.ERROR_RATE) or verdict_on(ctx, Objective.LATENCY)
     has_tolerated_harm_ended = bool(was_miss_tolerated) and not ctx.state.misses
@@ -77,14 +77,14 @@ def _after_calm(ctx: DecisionContext, search: Search, mean: Outcome) -> Search:
         search = replace(search, tolerated=None)
     if search.tolerated is None:
         search = _with_usual_run_time(ctx, search, mean)
-    search = replace(search, usual=replace(search.usual, load=mean.load))
+    search = replace(search, usual=replace(search.usual, pod_rate=mean.pod_rate))
     if _has_episode_ended(ctx, search):
         search = replace(search, episode=None)
 
     limit_before = search.limit
     if not is_slower_than(ctx, search.expected.run_seconds):
         search = _return_after_incident(search, has_tolerated_harm_ended=has_tolerated_harm_ended)
-        search = replace(search, good=min(max(search.good, mean.load), _highest_good_load(search)))
+        search = replace(search, good=min(max(search.good, mean.pod_rate), _highest_good_rate(search)))
 
     if 0 <= ctx.now - search.warned_at < WARNING_SECONDS:
         return search
@@ -119,21 +119,21 @@ def _has_episode_ended(ctx: DecisionContext, search: Search) -> bool:
 
 
 def _return_after_incident(search: Search, *, has_tolerated_harm_ended: bool) -> Search:
-    """Raise the limit to the good load if an incident has lowered it.
+    """Raise the limit to the good rate if an incident has lowered it.
 
-    That happens at most once, because a harm after the return lowers the good load too.
+    That happens at most once, because a harm after the return lowers the good rate too.
     """
-    is_far_below_good = GROSS_MARGIN * search.limit < SAME_LOAD_FACTOR * search.good
+    is_far_below_good = GROSS_MARGIN * search.limit < SAME_RATE_FACTOR * search.good
     if search.limit and (has_tolerated_harm_ended or is_far_below_good):
         return replace(search, limit=max(search.limit, search.good), episode=None)
     return search
 
 
-def _highest_good_load(search: Search) -> float:
-    """Return the load up to which a calm period counts as proof."""
+def _highest_good_rate(search: Search) -> float:
+    """Return the pod rate up to which a calm period counts as proof."""
     if search.tolerated is None:
         return search.limit or inf
-    # A period with a tolerated harm proves a load only if the harm is known to be independent of the load.
+    # A period with a tolerated harm proves a pod rate only if the harm is known to be independent of that rate.
     return search.good if search.tolerated.verdict is Verdict.MAXIMUM else inf
 
 
@@ -147,23 +147,23 @@ def _with_usual_run_time(ctx: DecisionContext, search: Search, mean: Outcome) ->
     latest = max(mean.run_seconds, run_seconds(ctx))
     previous = search.usual.run_seconds or latest
     if _have_runs_changed(ctx, search, mean):
-        # Longer runs fill a pod at a lower load.
-        good = min(search.good, max(search.good * previous / latest, mean.load))
+        # Longer runs fill a pod at a lower rate.
+        good = min(search.good, max(search.good * previous / latest, mean.pod_rate))
         return replace(search, good=good, usual=replace(search.usual, run_seconds=latest))
     averaged = _averaged(previous, min(mean.run_seconds, DRIFT_FACTOR * previous))
     return replace(search, usual=replace(search.usual, run_seconds=min(averaged, DRIFT_FACTOR * latest)))
 
 
 def _have_runs_changed(ctx: DecisionContext, search: Search, mean: Outcome) -> bool:
-    """Return whether runs have become clearly longer for another reason than the load, such as longer questions.
+    """Return whether runs have become clearly longer for another reason than the pod rate, such as longer questions.
 
     If that has needed pods for an objective, it counts as an incident, whose end the usual run time has to show.
     """
-    is_load_proven = mean.load <= SAME_LOAD_FACTOR * search.good
+    is_rate_proven = mean.pod_rate <= SAME_RATE_FACTOR * search.good
     needs_pods = search.sign is not Sign.WAITS and replicas(ctx) > after_step(ctx.target.replicas)
     usual_seconds = search.usual.run_seconds
     are_runs_longer = mean.run_seconds > SLOWDOWN_FACTOR * usual_seconds > 0 and is_slower_than(ctx, usual_seconds)
-    return is_load_proven and are_runs_longer and not needs_pods
+    return is_rate_proven and are_runs_longer and not needs_pods
 
 
 def _averaged(usual: float, latest: float) -> float:

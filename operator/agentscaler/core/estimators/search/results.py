@@ -1,11 +1,11 @@
-"""How many pods do the good load and the limit need?
+"""How many pods do the good rate and the limit need?
 
-The package's docstring explains both. All loads in this module are runs per second of one pod.
+The package's docstring explains both. A pod rate is the runs per second of one pod.
 
 Invariant: the search asks for no pods that would be mostly idle.
 
-For example, a service has 2 runs per second, a good load of 0.25 and a limit of 0.3. It needs 7 pods for the limit. A
-scale-in may go down to the 8 pods of the good load at once, and to 7 only as a step.
+For example, a service has 2 runs per second, a good rate of 0.25 and a limit of 0.3. It needs 7 pods for the limit. A
+scale-in may go down to the 8 pods of the good rate at once, and to 7 only as a step.
 """
 
 from __future__ import annotations
@@ -20,10 +20,10 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.search import Search, Verdict
 
 STEP_FACTOR = 1.25
-"""The factor by which one step raises the load. A larger step saves pods sooner, but overloads them more."""
+"""The factor by which one step raises the pod rate. A larger step saves pods sooner, but overloads them more."""
 
-SAME_LOAD_FACTOR = 1.08
-"""Two loads that differ by less than this factor count as the same, because the rate of runs is noisy."""
+SAME_RATE_FACTOR = 1.08
+"""Two pod rates that differ by less than this factor count as the same, because the rate of runs is noisy."""
 
 MIN_CONCURRENCY = 0.25
 """A pod with a lower mean number of runs is mostly idle, so further pods would change nothing."""
@@ -42,12 +42,12 @@ REACHED_SIGMAS = 3.0
 
 
 def replicas(ctx: DecisionContext) -> int:
-    """Return the replicas that keep the load within the limit, or 0 without a limit."""
+    """Return the replicas that keep the pod rate within the limit, or 0 without a limit."""
     limit = ctx.state.search.limit
     if limit <= 0:
         return 0
     needed = _replicas_at(ctx, limit)
-    is_clearly_above_limit = _replicas_at(ctx, SAME_LOAD_FACTOR * limit) > ctx.current.replicas
+    is_clearly_above_limit = _replicas_at(ctx, SAME_RATE_FACTOR * limit) > ctx.current.replicas
     # The operator never scales in pods that keep state in memory, so pods added for a test would stay forever.
     may_add_pods = is_clearly_above_limit and not ctx.policy.state_in_memory
     return needed if may_add_pods else min(needed, ctx.current.replicas)
@@ -56,7 +56,7 @@ def replicas(ctx: DecisionContext) -> int:
 def fewest_replicas(ctx: DecisionContext) -> int:
     """Return the fewest replicas that a scale-in may leave to pods of unknown capacity; 0 for other pods.
 
-    The good load is known to be harmless, so a scale-in may return to it at once. Beyond it, only one step is allowed.
+    The good rate is known to be harmless, so a scale-in may return to it at once. Beyond it, only one step is allowed.
     """
     if not ctx.has_unknown_capacity or ctx.work is None:
         return 0
@@ -64,15 +64,15 @@ def fewest_replicas(ctx: DecisionContext) -> int:
     if ctx.state.search.excess >= 1:  # Full pods complete fewer runs when these slow down, which is no lower demand.
         return current
     good = ctx.state.search.good
-    for_good_load = _replicas_at(ctx, good) if good > 0 else most_useful_replicas(ctx)
-    return min(for_good_load, after_step(current) if may_step(ctx) else current)
+    for_good_rate = _replicas_at(ctx, good) if good > 0 else most_useful_replicas(ctx)
+    return min(for_good_rate, after_step(current) if may_step(ctx) else current)
 
 
 def may_step(ctx: DecisionContext) -> bool:
-    """Return whether the last period allows a step, no run has done badly since, and the load has not grown."""
+    """Return whether the last period allows a step, no run has done badly since, and the pod rate has not grown."""
     search = ctx.state.search
-    has_load_grown = steady_rate(ctx) > SAME_LOAD_FACTOR * search.usual.load * ctx.serving_pods
-    return search.may_step and not search.excess and not has_load_grown
+    has_rate_grown = steady_rate(ctx) > SAME_RATE_FACTOR * search.usual.pod_rate * ctx.serving_pods
+    return search.may_step and not search.excess and not has_rate_grown
 
 
 def after_step(pods: int) -> int:
@@ -92,7 +92,7 @@ def verdict_on(ctx: DecisionContext, objective: Objective) -> Verdict | None:
 
 
 def earned_runs(search: Search) -> float:
-    """Return the most runs that a pod is likely to have held at once at the good load.
+    """Return the most runs that a pod is likely to have held at once at the good rate.
 
     For example, a pod with a mean of 9 runs reaches 9 + 3 * sqrt(9) = 18 now and then. If the result is above the
     default capacity, `core.learn` assumes it as the pod's capacity instead.
@@ -109,13 +109,13 @@ def most_useful_replicas(ctx: DecisionContext) -> int:
 def steady_rate(ctx: DecisionContext) -> float:
     """Return the ten-minute rate of runs of the whole service, moved to within the noise of the current rate.
 
-    A scale-in that followed each random dip of the rate would exceed the good load without any step.
+    A scale-in that followed each random dip of the rate would exceed the good rate without any step.
     """
     rate = run_rate(ctx)
     noise = min(RATE_SIGMAS * sqrt(rate / RATE_WINDOW_SECONDS), MAX_RATE_NOISE_SHARE * rate)
     return min(max(ctx.amount(SignalName.REQUEST_RATE_600), rate - noise), rate + noise)
 
 
-def _replicas_at(ctx: DecisionContext, load: float) -> int:
-    """Return the replicas that have at most this load."""
-    return ceil(min(steady_rate(ctx) / load, most_useful_replicas(ctx)))
+def _replicas_at(ctx: DecisionContext, pod_rate: float) -> int:
+    """Return the replicas that have at most this pod rate."""
+    return ceil(min(steady_rate(ctx) / pod_rate, most_useful_replicas(ctx)))

@@ -119,8 +119,8 @@ def until_first_step(service):
     ("change", "why"),
     [
         ({"error_ratio": 0.1}, "the errorRate objective is at risk"),
-        ({"seconds": 15.0}, "runs became slower with more load per pod"),
-        ({"lost_scrapes": 0.3}, "runs became slower with more load per pod"),
+        ({"seconds": 15.0}, "runs became slower at a higher rate per pod"),
+        ({"lost_scrapes": 0.3}, "runs became slower at a higher rate per pod"),
     ],
     ids=["errors", "run times", "scrapes"],
 )

@@ -306,7 +306,7 @@ def test_the_kills_of_a_leak_are_no_harm():
     assert limits[0] > 0 == limits[1]
 
 
-def test_runs_that_have_become_longer_for_good_do_not_keep_a_growing_service_at_its_first_load_per_pod():
+def test_runs_that_have_become_longer_for_good_do_not_keep_a_growing_service_at_its_first_pod_rate():
     def grown(first_seconds):
         service = Threaded(0.5, threads=inf, pods=3, seconds=first_seconds, latency_target=90).run(900)
         service.seconds = 10.0
