@@ -22,6 +22,7 @@ RELEASED = {
     "0.4.0": "6c5758b179444c69",
     "0.5.0": "ba660127aea57d3f",
     "0.6.0": "c97a853a484380bd",
+    "0.7.0": "f7297124a0064094",
 }
 """The `fingerprint` of each release since 0.2.0. Add a line with each release, and never change one."""
 INTERFACE = (
