@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import time
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +17,7 @@ from agentscaler.kube.workloads import discovery
 from agentscaler.stored.decision_records import from_json
 from agentscaler_cli.common.cluster import Cluster
 from agentscaler_cli.subcommands.simulation.backtest_service import service
+from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.chart.helm import Helm
 from tests.support.controller.stage import RATES, Stage
 from tests.support.kube.watch_stage import failed_watches
@@ -198,6 +201,9 @@ async def test_conflicts_compare_the_kind(stage: Stage) -> None:
     assert stage.conditions("two")["Conflict"] == "False"
     assert f"rival also scales StatefulSet {stage.namespace}/web" in stage.condition("Conflict")["message"]
     assert (replicas(stage), stage.status()["readyReplicas"]) == (1, 1)
+    # Creation times have whole seconds. Of two objects from the same second, the random UID makes one the older.
+    created = datetime.fromisoformat(stage.object()["metadata"]["creationTimestamp"]).timestamp()
+    wait_until(lambda: time.time() > created + 1, WAIT_TIMEOUT_SECONDS, "a later creation time")
     adopt(stage, STATEFUL_SET, "three")
     await until_stalled(stage, "TargetShared", "already scales StatefulSet web", "three")
 
