@@ -43,6 +43,11 @@ _STOPPED_WITHOUT_GAUGE = (
 """The message for a service whose runs are visible only when they end."""
 _STOPPED_WITH_GAUGE = "Runs are in flight, but have stopped completing. Check the agent and its model provider."
 """The message for a service whose hanging runs count as load, but have no latency yet."""
+_NO_JOB_SEEN = (
+    "The queue has shown no job yet. That needs no action if the service has had no work. Otherwise check the queue's "
+    "name and database in spec.tuning.replicas.externalDemand, and in the settings of the broker's exporter."
+)
+"""The message for a queue worker."""
 _EXACT_CODES = " If fewer than half of the requests are runs, make the exporter record exact status codes, and not 2xx."
 """The remedy for a service whose quick requests may have had status 202."""
 _REMEDY_WITH_GATE = (
@@ -87,6 +92,8 @@ def is_work_in_doubt(ctx: DecisionContext) -> bool:
 
 def _no_run_seen(ctx: DecisionContext) -> str:
     """Return the message for a service whose release has shown no run."""
+    if ctx.policy.replicas.queue is not None:
+        return _NO_JOB_SEEN
     if seen_work.has_only_quick_requests(ctx):
         action = "tighten" if ctx.policy.objectives.latency else "set"
         is_grouped = proof.may_hide_early_responses(ctx)

@@ -11,6 +11,7 @@ from agentscaler.core.explanation.trial import comparison, comparison_in
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.state import ControllerState
+from tests.support.core.queue_worker import run, seen, worker
 from tests.support.core.worlds import POLICY, TARGET, Loop, blind
 
 FULL_PODS = {"in_flight": 16.0, "in_flight_max": 4.0, "request_rate_60": 16.0, "request_rate_300": 16.0}
@@ -58,6 +59,17 @@ def test_the_work_is_in_doubt_until_a_run_is_seen_and_with_early_responses() -> 
     assert new.ticks(3, in_flight=0.0, service_time=0.02).may_miss_work
     assert not new.ticks(3, **FULL_PODS, service_time=5.0).may_miss_work
     assert new.ticks(3, **FULL_PODS, service_time=5.0, early_response_rate=8.0).may_miss_work
+
+
+def test_a_queue_that_has_shown_no_job_may_have_the_wrong_name() -> None:
+    policy = worker()
+    policy = replace(policy, replicas=replace(policy.replicas, mode=Mode.RECOMMEND))
+    loop = Loop(policy, replace(TARGET, replicas=3, ready_replicas=3), state=ControllerState())
+    empty = run(loop, seen(0))
+    assert (empty.may_miss_work, empty.recommended_replicas) == (True, 3)
+    assert any("check the queue's name" in each.message for each in empty.conditions)
+    run(loop, seen(0, running=1), passes=1)
+    assert not run(loop, seen(0)).may_miss_work
 
 
 @pytest.mark.parametrize(("recommended", "replicas"), [(6, 4), (None, 1), (0, 12)])

@@ -20,6 +20,7 @@ from math import sqrt
 from agentscaler.core.estimators.demand import background, queue
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.observation import SignalName
+from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.runs import MAX_QUICK_SECONDS, OUTLIER_SHARE
 from agentscaler.core.model.state import ControllerState, Release
 from agentscaler.core.model.values import replace
@@ -56,9 +57,7 @@ def _may_have_old_pods(ctx: DecisionContext) -> bool:
 
 def has_seen_run(ctx: DecisionContext) -> bool:
     """Return whether the current release shows a run now, or has shown one."""
-    # With a broker's queue, the user has stated where the work is. An empty queue shows that there is none.
-    is_queue_visible = ctx.policy.replicas.queue is not None and queue.is_known(ctx.policy, ctx.observation)
-    if ctx.state.has_seen_run or is_queue_visible:
+    if ctx.state.has_seen_run or _is_queue_visible(ctx):
         return True
     alone_since = ctx.state.release.alone_since
     if alone_since is None:
@@ -66,6 +65,17 @@ def has_seen_run(ctx: DecisionContext) -> bool:
     are_completed_runs_its_own = not alone_since or ctx.now - alone_since >= COMPLETED_SECONDS
     has_runs_in_progress = _has_open_runs(ctx, alone_since) or background.runs(ctx) > 0
     return has_runs_in_progress or (are_completed_runs_its_own and has_completed_runs(ctx))
+
+
+def _is_queue_visible(ctx: DecisionContext) -> bool:
+    """Return whether a broker's queue shows the work.
+
+    The user has stated where the work is, so an empty queue shows that there is none. A dry run exists to check such a
+    statement. A queue with the wrong name looks empty too, so there the queue has to show a job.
+    """
+    replicas = ctx.policy.replicas
+    is_confirmed = replicas.mode is not Mode.RECOMMEND or bool(queue.demand(ctx))
+    return replicas.queue is not None and queue.is_known(ctx.policy, ctx.observation) and is_confirmed
 
 
 def shortest_run_seconds(ctx: DecisionContext) -> float:
