@@ -10,7 +10,8 @@ from agentscaler_cli.adopt.draft import Body, Draft, mapping, mappings
 from agentscaler_cli.adopt.pod_metrics import record_hpa_metric
 
 NO_RESOURCE_TARGET: Final = (
-    "The operator scales on concurrent runs, not on CPU or memory use. Set spec.objectives instead."
+    "The operator scales on concurrent runs or on a queue, not on CPU or memory use. A service that answers requests "
+    "can set spec.objectives instead."
 )
 CUSTOM_METRIC: Final = (
     "If it is a gauge of the runs in each pod, --prometheus prints it as spec.signals.overrides.inFlight. If it counts "

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 from urllib.parse import unquote
 
-from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.inputs.subject import Subject, option
 
 _URL: Final = re.compile(r"(?P<scheme>[a-z]+)://(?:.*@)?[^/?]*/?(?P<path>[^?]*).*", re.DOTALL)
 _REFERENCE: Final = re.compile(r"\$[({]?(\w+)[)}]?")
@@ -20,7 +19,8 @@ class CeleryWorker:
 
     queues: tuple[str, ...]
     may_use_default: bool
-    """Whether the manifest shows the whole command line. Otherwise the image's entrypoint can name any queue."""
+    """Whether the manifest shows the whole command line of Celery's own program, which names the app. The image's
+    entrypoint can name any queue, and a program that wraps Celery, such as Airflow, has another default."""
     concurrency: int | None
     scheme: str
     """Of the broker's URL. Nothing else of the URL is kept but its path, because it can contain a password."""
@@ -46,13 +46,13 @@ def celery_worker(subject: Subject) -> CeleryWorker | None:
         is_worker = has_variables and bool(subject.worker_sign) and "worker" in roles
     if not is_worker:
         return None
-    queues = _option(words, "-Q", "--queues") if has_command else subject.variables.get("CELERY_QUEUES", "")
+    queues = option(words, "-Q", "--queues") if has_command else subject.variables.get("CELERY_QUEUES", "")
     is_hidden = "$" in queues  # The value is in a Secret, or a script computes it.
-    concurrency = _option(words, "-c", "--concurrency")
-    url = _URL.fullmatch(_option(words, "-b", "--broker") or subject.variables.get("CELERY_BROKER_URL", ""))
+    concurrency = option(words, "-c", "--concurrency")
+    url = _URL.fullmatch(option(words, "-b", "--broker") or subject.variables.get("CELERY_BROKER_URL", ""))
     return CeleryWorker(
         queues=tuple(each.strip() for each in queues.split(",") if each.strip() and not is_hidden),
-        may_use_default=has_command and not is_hidden,
+        may_use_default=has_command and bool(option(words, "-A", "--app")) and not is_hidden,
         concurrency=int(concurrency) if re.fullmatch("[1-9][0-9]{0,3}", concurrency) else None,
         scheme=url["scheme"] if url else "",
         path=unquote(url["path"]) if url and "$" not in url["path"] else "",
@@ -60,13 +60,3 @@ def celery_worker(subject: Subject) -> CeleryWorker | None:
             name.endswith("ACKS_LATE") and value.lower() in {"true", "1"} for name, value in subject.variables.items()
         ),
     )
-
-
-def _option(words: Sequence[str], short: str, long: str) -> str:
-    """Return the last value of an option. An earlier `-c` is that of the shell."""
-    for word, following in reversed(list(zip(words, [*words[1:], ""], strict=False))):
-        if word in {short, long}:
-            return following
-        if word.startswith((f"{long}=", short)):
-            return word.removeprefix(f"{long}=").removeprefix(short)
-    return ""

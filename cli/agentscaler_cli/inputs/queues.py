@@ -14,9 +14,10 @@ from agentscaler_cli.adopt.queues import bullmq_demand, external_demand
 from agentscaler_cli.inputs.advice import DEMAND, Advice, as_patch, found
 from agentscaler_cli.inputs.brokers import missing_export
 from agentscaler_cli.inputs.celery import CeleryWorker, celery_worker
-from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.inputs.subject import Subject, option
 
 _DEFAULT_QUEUE: Final = "celery"
+_N8N_LIMIT: Final = "N8N_CONCURRENCY_PRODUCTION_LIMIT"
 _MAX_LISTED: Final = 5
 _ONE_JOB: Final = "targetPerReplica is 1. Set it to the number of jobs that a pod runs at a time."
 _ACKS_LATE: Final = (
@@ -51,9 +52,12 @@ def of_worker(subject: Subject) -> Advice | None:
         return None
     if "worker" in subject.words and "n8n" in " ".join([subject.agent["image"], *subject.words]):
         assert n8n.PRESET.queue is not None
-        demand = external_demand("n8n-waiting", "n8n-running", str(n8n.PRESET.queue.jobs_per_pod))
-        check = Note("targetPerReplica is n8n's default. Set it to the worker's --concurrency.")
-        return _advice(subject, demand, "the queue of n8n, because the container runs an n8n worker.", check)
+        # The variable overrides the option, unless it is -1.
+        stated = (subject.variables.get(_N8N_LIMIT, ""), option(subject.words, "--concurrency", "--concurrency"))
+        jobs = next(filter(str.isdecimal, stated), "")
+        demand = external_demand("n8n-waiting", "n8n-running", jobs or str(n8n.PRESET.queue.jobs_per_pod))
+        checks = [] if jobs else [Note("targetPerReplica is n8n's default. Set it to the worker's --concurrency.")]
+        return _advice(subject, demand, "the queue of n8n, because the container runs an n8n worker.", *checks)
     return None
 
 

@@ -65,6 +65,16 @@ def agent_of(workload: Body) -> Body:
     return containers.get(default_agent(list(containers), at(template, "metadata", "annotations")), {})
 
 
+def option(words: Sequence[str], short: str, long: str) -> str:
+    """Return the last value of an option. An earlier `-c` is that of the shell."""
+    for word, following in reversed(list(zip(words, [*words[1:], ""], strict=False))):
+        if word in {short, long}:
+            return following
+        if word.startswith((f"{long}=", short)):
+            return word.removeprefix(f"{long}=").removeprefix(short)
+    return ""
+
+
 def _split(argument: str) -> list[str]:
     try:
         return shlex.split(argument)

@@ -95,14 +95,19 @@ def stalled_lines(bodies: list[dict[str, Any]]) -> list[Text]:
     """Describe the objects that need user action. They can still be Ready, for example in a failed rollout."""
     return [
         Text(
-            f"{body['metadata']['namespace']}/{body['metadata']['name']} is Stalled ({each['reason']}): "
-            f"{each['message']}",
+            f"{body['metadata']['namespace']}/{body['metadata']['name']} {verb} ({each['reason']}): {each['message']}",
             style="yellow",
         )
         for body in bodies
         for each in (body.get("status") or {}).get("conditions") or ()
-        if (each["type"], each["status"]) == ("Stalled", "True")
+        if (verb := _needed_action(each))
     ]
+
+
+def _needed_action(condition: dict[str, Any]) -> str:
+    if (condition["type"], condition["status"]) == ("Stalled", "True"):
+        return "is Stalled"
+    return "has no metrics" if (condition["type"], condition["reason"]) == ("MetricsAvailable", "NoGate") else ""
 
 
 def signal_table(body: dict[str, Any], now: float | None = None) -> Table:

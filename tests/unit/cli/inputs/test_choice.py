@@ -101,6 +101,12 @@ def test_preset_wins_only_over_a_fallback(exporter: RecognizedExporter, framewor
         (running("celery", "worker", "-Q", "$(FROM_A_SECRET)"), None),
         (running("celery", "worker", CELERY_BROKER_URL="sqs://"), None),
         (running("celery", "beat"), None),
+        (running("bash", "-c", "exec airflow celery worker"), None),
+        (running("n8n", "worker", "--concurrency=3"), demand("n8n-waiting", "n8n-running", 3)),
+        (
+            running("n8n", "worker", "--concurrency=3", N8N_CONCURRENCY_PRODUCTION_LIMIT="5"),
+            demand("n8n-waiting", "n8n-running", 5),
+        ),
     ],
 )
 def test_worker_gets_only_a_queue_that_its_container_shows(shape: Shape, expected: Body | None) -> None:
@@ -122,7 +128,7 @@ def test_exported_queue_is_only_a_comment_for_an_unknown_worker(queues: list[str
 
 @pytest.mark.parametrize("variables", [{}, {"CELERY_TASK_ACKS_LATE": "false"}])
 def test_running_tasks_are_only_a_comment_unless_celery_acknowledges_late(variables: dict[str, str]) -> None:
-    spec, comments = adopted(running("celery", "worker", **variables))
+    spec, comments = adopted(running("celery", "-A", "app", "worker", **variables))
     assert queue_of(spec) == {"template": "celery-waiting", "parameters": {"queue": "celery"}, "targetPerReplica": 1}
     assert "runningTemplate: celery-running" in comments
 
