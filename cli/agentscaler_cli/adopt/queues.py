@@ -14,7 +14,7 @@ from urllib.parse import unquote
 from agentscaler_cli.adopt.draft import Body, UnsupportedError
 
 _OWN_TEMPLATE: Final = "Define a demand template for it, and set tuning.replicas.externalDemand."
-_BULL_LIST: Final = re.compile(r"(?P<prefix>\{?bull\}?):(?P<queue>.+):wait")
+_BULL_LIST: Final = re.compile(r"(?P<prefix>[^:]*bull[^:]*):(?P<queue>.+):wait")
 _CONNECTION: Final = (
     *("address", "host", "port", "username", "password", "sentinel", "endpoint", "bootstrapServers", "protocol"),
     *("aws", "identityOwner", "apiKey", "sasl", "tls", "enableTLS", "unsafeSsl", "timeout", "version"),
