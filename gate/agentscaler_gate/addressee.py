@@ -9,7 +9,7 @@ Two sorts of gates forward requests, and each marks them:
 - A *peer*, which shares its queue with the other gates of its service, presents a key. A gate that has no peers refuses
   every such request.
 
-A request with neither mark comes from a client or from an older standby, and is served.
+A request with neither mark comes from a client, and is served.
 
 Example: the standby of service A forwards a request to 10.0.0.7, which now belongs to service B. B's gate responds with
 421 (Misdirected Request). The standby then returns 503, and the client can retry.

@@ -53,7 +53,7 @@ class Backends:
     The operator sets it while further pods are starting, so that the first ready pod does not get all held runs.
     """
     has_failed: bool = False
-    """Whether the first pod fails to start. `Report.backends` omits it, because older standbys do not know it."""
+    """Whether the first pod fails to start. `Report.backends` omits it, as the standbys of 0.7.0 do."""
 
     def encode(self) -> str:
         """Return the value of the annotation."""

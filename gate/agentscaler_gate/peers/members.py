@@ -41,7 +41,7 @@ _FIRST_RETRY_SECONDS: Final = 0.1
 _MAX_RETRY_SECONDS: Final = 5.0
 """The longest such pause. It bounds how long a recovered peer goes unnoticed."""
 _INCOMPATIBLE_RETRY_SECONDS: Final = 30.0
-"""The longest pause for an incompatible peer. It is longer, because each hello to an older gate reaches its agent."""
+"""The longest pause for an incompatible peer. It is longer, because its agent may receive each hello."""
 _MAX_DOUBLINGS: Final = 10
 """Bounds the exponent of the pause. Every pause has reached its maximum before that."""
 
@@ -237,7 +237,7 @@ def _address_was_reused(peer: Peer, reply: Reply) -> bool:
 
 
 def _record_ready(peer: Peer, reply: Reply, now: float) -> None:
-    if reply.runs is not None:  # the reply to a hello, or from an older gate, reports no load
+    if reply.runs is not None:  # the reply to a hello reports no load
         peer.runs = reply.runs
         peer.free = reply.free
         peer.reported_at = now

@@ -92,7 +92,7 @@ class Pace:
         return f"{key};{median_seconds:.3f}"
 
     def admits(self, usual: str) -> bool:
-        """Return whether this pod may take a run, given the sender's result of `usual`. Older gates send none."""
+        """Return whether this pod may take a run, given the sender's result of `usual`."""
         key, _, number = usual.partition(";")
         try:
             history = self._routes[key]

@@ -75,7 +75,7 @@ class Hold:
     def report(self) -> Report:
         """The response to the operator's poll: whether a pod is needed, and for how many runs."""
         # The report repeats the list of pods, so that the operator sees whether its latest list has arrived. The
-        # operator compares it without `has_failed`, a field that older standbys do not know.
+        # operator compares it without `has_failed`, which the standbys of 0.7.0 omit too.
         listed = self.pods.listed
         list_in_use = "" if listed is None else replace(listed, has_failed=False).encode()
         return Report(self._waking_request, self._waiting_runs, self.is_cut_off, list_in_use)

@@ -2,8 +2,8 @@
 
 Append a step to `STEPS` when a field in `core.model.state` is dropped or split, or changes its type, unit or meaning.
 A new field with a default needs no step. Neither does a renamed one, which keeps its key through
-`state_layout.RELEASED_KEYS`. Steps use the stored keys. Never reuse a retired key: after a rollback, an older operator
-reads the keys that it knows, and the first version discards the whole state if a single value has another type.
+`state_layout.RELEASED_KEYS`. Steps use the stored keys. Never reuse a retired key, because old objects and records
+still have it. After a rollback, the previous release reads the keys that it knows.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class ObjectGauges(Collector):
         self._settings.clear()
 
     def collect(self) -> Iterator[GaugeMetricFamily]:
-        """Yield a gauge for each setting, and the older combined gauge that dashboards and alerts may still use."""
+        """Yield a gauge for each setting, and one gauge that has all settings as a label."""
         every = GaugeMetricFamily(
             "agentscaler_object_knob",
             "Current value of each tuned setting of an AgentDeployment. The unit depends on the `knob` label.",

@@ -125,7 +125,7 @@ class StandbyWriter:
             return False
         basis = fingerprint([workload.template.fingerprint, record.spec_raw.get("gate"), inputs.standby_labels])
         is_current = facts.is_running and facts.deployment is not None and facts.deployment.applied_hash == basis
-        # An older standby that is replaced cannot hand over its requests, so no update starts during a wake.
+        # A standby that is replaced cannot hand over its requests, so no update starts during a wake.
         is_waking = facts.is_running and bool(outcome.replicas) and not inputs.live.ready_replicas
         writes = gate is not None and inputs.standby_labels is not None and not is_current and not is_waking
         if gate is not None and writes:
