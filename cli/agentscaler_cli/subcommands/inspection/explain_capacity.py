@@ -84,7 +84,7 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
     """Describe what a pod is planned for and why, given `status.effective` and the pods' concurrency limit."""
     capacity = state.capacity
     runs, source = _planned_capacity(state, effective, applied)
-    if state.peak.runs >= 1 and not _workers_block(effective).get("initial") and not capacity.has_cohort_counters:
+    if state.peak.runs >= 1 and not _workers_block(effective).get("initial") and not capacity.reports_run_times:
         yield from _seen_rows(state)
     else:
         yield "Capacity", f"{counted(runs, 'run')} per pod, {_SOURCES[source]}"
@@ -96,9 +96,9 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
         yield "Concurrency ceiling", "none found"
     elif capacity.curve.scores:
         yield "Concurrency ceiling", f"none found up to {counted(capacity.proven_concurrency, 'run')} per pod"
-    elif capacity.has_cohort_counters:
+    elif capacity.reports_run_times:
         yield "Concurrency ceiling", "not known yet"
-    if capacity.has_cohort_counters is False:
+    if capacity.reports_no_run_times:
         yield "Conservative sizing", UNMEASURED
     if (limit := state.search.limit) > 0:
         yield "Rate per pod", f"at most {60 * limit:.3g} runs a minute, because {_HARMS[state.search.sign]} above that"

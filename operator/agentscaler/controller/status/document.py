@@ -151,11 +151,11 @@ def _capacity(outcome: Outcome) -> dict[str, int | str]:
     capacity = outcome.state.capacity
     ceiling = lowest_ceiling(capacity)
     shown: dict[str, int | str] = {} if ceiling is None else {"concurrencyCeiling": ceiling.runs}
-    if capacity.has_cohort_counters is None:
-        return shown
-    return shown | (
-        {"sizing": "Measured"} if capacity.has_cohort_counters else {"sizing": "Conservative", "message": UNMEASURED}
-    )
+    if capacity.reports_run_times:
+        return shown | {"sizing": "Measured"}
+    if capacity.reports_no_run_times:
+        return shown | {"sizing": "Conservative", "message": UNMEASURED}
+    return shown
 
 
 def _metrics(inputs: Inputs) -> Mapping[str, Any] | None:

@@ -175,9 +175,9 @@ def watch_timeouts(ctx: DecisionContext) -> ScrapeTimeouts | None:
 
 def _begin_episode(ctx: DecisionContext) -> ScrapeTimeouts | None:
     """Return a new episode if the scrapes suggest an overload, and otherwise None."""
-    # Two kinds of pods need no episode. Pods that export the cohort counters have a gate or a client library, which
-    # measures their queue. Pods that take jobs from a message broker get no requests that could delay a scrape.
-    scrapes_wait_with_runs = not ctx.state.capacity.has_cohort_counters and ctx.policy.replicas.queue is None
+    # Two kinds of pods need no episode. Pods that measure their queue show an overload there. Pods that take jobs from
+    # a message broker get no requests that could delay a scrape.
+    scrapes_wait_with_runs = not ctx.pods_measure_waiting and ctx.policy.replicas.queue is None
     if not (scrapes_wait_with_runs and _suggests_hidden_overload(ctx)):
         return None
     # The lost scrapes make the five-minute rate untrusted, so `ctx.value` would return None. Its raw value is still the

@@ -196,13 +196,39 @@ class DecisionContext:
         return not self.live.workers and self.amount(SignalName.WORKER_LIMIT) >= NO_LIMIT
 
     @property
+    def pods_report_run_times(self) -> bool:
+        """Whether the pods report how long runs took at each concurrency, so that their capacity can be measured."""
+        return self.state.capacity.reports_run_times
+
+    # Only gates and client libraries export the cohort counters, so the counters also show their other abilities.
+
+    @property
+    def pods_measure_waiting(self) -> bool:
+        """Whether runs wait in a queue that the pods measure, and not unseen in front of the agent's timer."""
+        return self.state.capacity.has_cohort_counters is True
+
+    @property
+    def pods_have_fine_buckets(self) -> bool:
+        """Whether the latency histogram has the narrow buckets of the agent contract."""
+        return self.state.capacity.has_cohort_counters is True
+
+    @property
+    def pods_bound_their_runs(self) -> bool:
+        """Whether the pods can limit the runs that they admit. That stays known while they crash and report nothing."""
+        return self.state.capacity.has_cohort_counters is True
+
+    @property
+    def pods_may_bound_their_runs(self) -> bool:
+        """Whether the pods can limit their runs, or it is not known yet."""
+        return self.state.capacity.has_cohort_counters is not False
+
+    @property
     def has_worker_limit(self) -> bool:
         """Whether pods report a limit on their runs, or the operator sets one."""
         signal = self.observation.signal(SignalName.WORKER_LIMIT)
         is_reported = signal.value is not None
-        # If the query for the limit has failed, the pods may still have one. That is assumed, unless they are known to
-        # export no cohort counters, and so have no current gate or client library.
-        may_be_reported = signal.health is not Health.EMPTY and self.state.capacity.has_cohort_counters is not False
+        # If the query for the limit has failed, the pods may still have one.
+        may_be_reported = signal.health is not Health.EMPTY and self.pods_may_bound_their_runs
         is_set_by_operator = self.policy.workers.mode is Mode.AUTO and self.live.workers is not None
         return is_reported or may_be_reported or is_set_by_operator
 
@@ -214,7 +240,7 @@ class DecisionContext:
         `workers.initial` or with the jobs per pod of a broker's queue. `estimators.own_metrics` sizes such pods.
         """
         is_stated_by_user = self.policy.workers.initial is not None or self.policy.replicas.queue is not None
-        return not (self.state.capacity.has_cohort_counters or is_stated_by_user or self.has_worker_limit)
+        return not (self.pods_report_run_times or is_stated_by_user or self.has_worker_limit)
 
     @property
     def limits_runs(self) -> bool:

@@ -58,9 +58,9 @@ def replicas_for_capacity(ctx: DecisionContext, turnover: float) -> int:
         ctx: The context.
         turnover: The share of runs that end before a new pod is ready.
     """
-    # There is nothing to explore if the pods do not report their run times (the cohort counters), or have reached a
-    # known ceiling. `runs_per_pod.planned_runs` limits the runs per pod in both cases, so no bound is needed here.
-    if not ctx.state.capacity.has_cohort_counters or ceiling(ctx):
+    # There is nothing to explore if the pods do not report their run times, or have reached a known ceiling.
+    # `runs_per_pod.planned_runs` limits the runs per pod in both cases, so no bound is needed here.
+    if not ctx.pods_report_run_times or ceiling(ctx):
         return 1
 
     capacity_runs = pod_capacity(ctx)

@@ -165,10 +165,10 @@ def capacity_minimums(
     These counts are lower bounds instead of needs, so that `agentscaler explain` can name the cause of each.
     """
     capacity_runs = pod_capacity(ctx)
-    # Cohort counters are the metrics with which a gate or a client library can prove that a pod serves more runs. With
-    # them, the extra pods stay only until that proof arrives. Without them, the user is told that they are missing.
-    lack_of_proof = Cause.CONSOLIDATION if ctx.state.capacity.has_cohort_counters else Cause.UNMEASURED
-    # Without those counters, the planned runs are capped at the capacity too. Below that, memory is the cause.
+    # Run times can prove that a pod serves more runs. With them, the extra pods stay only until that proof arrives.
+    # Without them, the user is told that they are missing.
+    lack_of_proof = Cause.CONSOLIDATION if ctx.pods_report_run_times else Cause.UNMEASURED
+    # Without run times, the planned runs are capped at the capacity too. Below that, memory is the cause.
     planned_cause = Cause.RARE_RUN if planned_runs_per_pod < capacity_runs else lack_of_proof
     return [
         Constraint(planned_cause, min=for_planned_runs, numbers={"runs": planned_runs_per_pod}),

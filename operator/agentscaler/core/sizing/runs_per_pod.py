@@ -54,8 +54,8 @@ def planned_runs(ctx: DecisionContext, workers: int | None) -> int:
     """Return the runs per pod that a sustained load is sized for: the workers, or fewer if that may be unsafe."""
     policy = ctx.policy.workers
     runs = sustained_workers(ctx, workers)
-    if not ctx.state.capacity.has_cohort_counters:
-        # With cohort counters, `exploration.replicas_for_capacity` keeps the pods within their capacity instead.
+    if not ctx.pods_report_run_times:
+        # With run times, `exploration.replicas_for_capacity` keeps the pods within their capacity instead.
         runs = min(runs, pod_capacity(ctx))
     if policy.mode is not Mode.AUTO:
         return runs

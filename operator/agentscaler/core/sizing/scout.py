@@ -89,9 +89,8 @@ def usual_trial_runs(capacity_runs: int) -> int:
 def _is_trial_useful(ctx: DecisionContext) -> bool:
     """Return whether a trial is allowed now, would be measured, and could save a pod."""
     capacity = ctx.state.capacity
-    # The cohort counters are the metrics in which a pod reports its run times. Without them, a trial has no result.
-    # Behind an affinity, no run can move to the scout.
-    if not capacity.has_cohort_counters or ctx.target.has_affinity:
+    # Without run times, a trial has no result. Behind an affinity, no run can move to the scout.
+    if not ctx.pods_report_run_times or ctx.target.has_affinity:
         return False
     # Trials pause for a while after one has confirmed a ceiling, and after runs have failed.
     if is_paused(capacity, ctx.now):

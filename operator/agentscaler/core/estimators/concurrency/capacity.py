@@ -139,7 +139,7 @@ def fewest_replicas(ctx: DecisionContext) -> int:
     capacity = ctx.state.capacity
     source = pod_capacity_with_source(capacity, ctx.policy.workers, ctx.applied_workers).source
     is_default = source is Source.ASSUMED and capacity.assumed_concurrency is None
-    if not is_default or not capacity.has_cohort_counters or ctx.work is None:
+    if not is_default or not ctx.pods_report_run_times or ctx.work is None:
         return 0
     measured_runs = max(capacity.proven_concurrency, capacity.knee.runs, 1)
     highest_load = max(scrape.sustained_load for scrape in ctx.state.work)
@@ -250,8 +250,7 @@ def ceilings(capacity: Capacity) -> Iterator[Ceiling]:
     if curve_ceiling:
         # A pod admits some runs above the ceiling, whose times show whether the ceiling still exists. For pods that do
         # not report their run times, those runs would be slow in vain.
-        reports_no_run_times = capacity.has_cohort_counters is False
-        admitted = curve_ceiling if reports_no_run_times else _trial_runs_above(curve_ceiling)
+        admitted = curve_ceiling if capacity.reports_no_run_times else _trial_runs_above(curve_ceiling)
         yield Ceiling(curve_ceiling, admitted, Source.CURVE)
 
 

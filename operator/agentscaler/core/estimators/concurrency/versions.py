@@ -69,8 +69,8 @@ def _for_new_version(ctx: DecisionContext, old: Capacity, mixed_until: float) ->
     The run times of the old version are dropped. Its ceilings stay until they are tested again. The new version may
     serve fewer runs, so only two thirds (1 / `EXPLORATION_FACTOR`) of the measured runs are assumed.
     """
-    if old.has_cohort_counters is False:
-        # These pods report no run times, so nothing could remove the ceiling later, or prove the concurrency again.
+    if old.reports_no_run_times:
+        # Nothing could remove the ceiling later, or prove the concurrency again.
         return replace(old, curve=Curve(), ceiling=None)
 
     # An earlier assumption stays if it is higher, as after a second release that comes before any new proof.

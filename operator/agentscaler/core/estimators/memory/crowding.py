@@ -141,10 +141,9 @@ def replicas_after_kills(ctx: DecisionContext) -> int:
     """
     if not crashes.was_killed(ctx) or ctx.memory_budget_bytes is None:
         return 0
-    # More pods help only if nothing else bounds the runs in a pod. Only gates and client libraries export the cohort
-    # counters, and both limit the runs, even if a crashing pod does not report that now. A pod that takes jobs from a
-    # message queue decides itself how many it takes.
-    has_bounded_runs = ctx.limits_runs or ctx.state.capacity.has_cohort_counters or ctx.policy.replicas.queue
+    # More pods help only if nothing else bounds the runs in a pod. A pod that takes jobs from a message queue decides
+    # itself how many it takes.
+    has_bounded_runs = ctx.limits_runs or ctx.pods_bound_their_runs or ctx.policy.replicas.queue
     if has_bounded_runs and not ctx.is_unlimited:
         return 0
 

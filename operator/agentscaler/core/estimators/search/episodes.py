@@ -103,8 +103,7 @@ def is_worse(ctx: DecisionContext, outcome: Outcome, other: Outcome) -> bool:
     """Return whether one harm is larger than another. Errors come first, because runs that fail are often quick."""
     if more_runs_fail(ctx, outcome, other):
         return True
-    has_fine_buckets = ctx.state.capacity.has_cohort_counters  # as a gate or a client library has
-    latency_factor = TIME_EFFECT_FACTOR if has_fine_buckets else OWN_HISTOGRAM_EFFECT_FACTOR
+    latency_factor = TIME_EFFECT_FACTOR if ctx.pods_have_fine_buckets else OWN_HISTOGRAM_EFFECT_FACTOR
     has_higher_latency = outcome.latency_seconds > latency_factor * other.latency_seconds
     are_runs_slower = outcome.run_seconds > TIME_EFFECT_FACTOR * other.run_seconds
     return (has_higher_latency or are_runs_slower) and not more_runs_fail(ctx, other, outcome)

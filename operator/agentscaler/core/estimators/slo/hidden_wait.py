@@ -36,9 +36,7 @@ MIN_TAIL_SHARE = 1e-6
 def hidden_wait_seconds(ctx: DecisionContext) -> float:
     """Return the mean wait before the agent's timer starts, or 0 if it does not matter for the latency objective."""
     objective = ctx.policy.objectives.latency
-    # Pods that export the cohort counters have a gate or a client library. Those measure the wait themselves, so none
-    # of it is hidden.
-    if objective is None or ctx.state.capacity.has_cohort_counters:
+    if objective is None or ctx.pods_measure_waiting:
         return 0.0
     wait_seconds = ctx.amount(SignalName.SCRAPE_WAIT)
     noise_seconds = max(NEGLIGIBLE_SHARE_OF_TARGET * objective.target_seconds, MIN_WAIT_SECONDS)
