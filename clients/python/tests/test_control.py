@@ -118,6 +118,28 @@ def test_work_routes_are_runs(path: str) -> None:
     assert Runs().include("POST", path)
 
 
+@pytest.mark.parametrize(
+    ("pattern", "path", "is_run"),
+    [
+        ("/a/*/run", "/a/b/c/run", True),
+        ("/a/*/run", "/a/b/run/more", False),
+        ("/*", "/line\nbreak", True),
+        ("/run", "/run\n", False),
+        ("/[ab]?", "/[ab]?", True),
+        ("/[ab]", "/a", False),
+        ("/a?", "/ab", False),
+        ("/a.b", "/axb", False),
+    ],
+)
+def test_only_the_star_is_special_in_a_path_pattern(pattern: str, path: str, is_run: bool) -> None:
+    assert Runs(paths=("/other/*/*/x", pattern)).include("POST", path) is is_run
+
+
+def test_a_long_path_does_not_stall_a_pattern_with_many_stars() -> None:
+    """A pattern that backtracks over each star would need years."""
+    assert not Runs(paths=("/*/*/*/*/*/run",)).include("POST", "/" * 65_000)
+
+
 async def test_the_middleware_passes_control_messages_while_all_workers_are_busy(tmp_path: Path) -> None:
     bodies: list[bytes] = []
 

@@ -1,5 +1,6 @@
 """Selection of the requests that count as runs."""
 
+import fnmatch
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -61,8 +62,9 @@ class Runs:
 
 @cache
 def _any_of(*paths: str) -> re.Pattern[str]:
-    patterns = [".*".join(map(re.escape, each.split("*"))) for each in paths]
-    return re.compile("|".join(patterns) if patterns else "(?!)", re.DOTALL)
+    # With `.*` for each `*`, a long path would take polynomial time. The expressions of `fnmatch` do not backtrack.
+    literal = (re.sub(r"[\[?]", r"[\g<0>]", each) for each in paths)  # Only `*` is special.
+    return re.compile("|".join(map(fnmatch.translate, literal)) if paths else "(?!)")
 
 
 @cache
