@@ -1,14 +1,15 @@
 """Parsing and formatting of sizes and decimal numbers.
 
-Sizes use a subset of the Kubernetes quantity grammar: a number with no suffix, a decimal suffix (k, M, G, T) or a
-binary suffix (Ki, Mi, Gi, Ti). Exponents and milli-bytes are rejected because in a size they are almost always a
-mistake.
+The sizes of an AgentDeployment use a subset of the Kubernetes quantity grammar: a number with no suffix, a decimal
+suffix (k, M, G, T) or a binary suffix (Ki, Mi, Gi, Ti). Exponents and milli-bytes are rejected because in a size they
+are almost always a mistake. The resources of a container use the whole grammar.
 """
 
 from __future__ import annotations
 
 import re
-from decimal import ROUND_CEILING, Decimal
+from decimal import Decimal
+from math import ceil
 from typing import Final
 
 SIZE_PATTERN: Final = r"^[0-9]{1,15}([.][0-9]{1,6})?(k|M|G|T|Ki|Mi|Gi|Ti)?$"
@@ -25,8 +26,26 @@ _SUFFIXES: Final = {
     "M": 10**6,
     "k": 10**3,
 }
+_MAX_DIGITS: Final = 40
+"""More than any size has: 15 digits and the suffix `Ti` make 28."""
 _SIZE: Final = re.compile(SIZE_PATTERN)
 _TOLERANCE: Final = re.compile(r"^([0-9]{1,6}(?:[.][0-9]{1,6})?)(m?)$")
+
+
+def parse_quantity(value: object) -> Decimal:
+    """Parse any quantity that Kubernetes accepts in a pod's resources, such as `500m` or `1e9`.
+
+    Raises:
+        ValueError: The value is not a quantity.
+    """
+    # The package takes 0.14 s to import, which a command that only needs the models should not pay.
+    from kubernetes.utils.quantity import parse_quantity as parse  # noqa: PLC0415
+
+    amount: Decimal = parse(str(value))  # type: ignore[no-untyped-call]  # untyped library
+    # The library also accepts `Infinity`, and `1e999999`, which takes seconds to convert to an integer.
+    if not amount.is_finite() or amount.adjusted() > _MAX_DIGITS:
+        raise ValueError(f"{value!r} is not a quantity")
+    return amount
 
 
 def parse_size(value: int | str) -> int:
@@ -35,12 +54,9 @@ def parse_size(value: int | str) -> int:
     Raises:
         ValueError: The value is not a size.
     """
-    match = _SIZE.fullmatch(str(value))
-    if match is None:
+    if _SIZE.fullmatch(str(value)) is None:
         raise ValueError(f"{value!r} is not a size: write it as 256Mi, 1G or plain bytes")
-    suffix = match[2] or ""
-    exact = Decimal(match[0].removesuffix(suffix)) * _SUFFIXES.get(suffix, 1)
-    return int(exact.to_integral_value(ROUND_CEILING))
+    return ceil(parse_quantity(value))
 
 
 def format_size(size_bytes: int) -> str:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from math import ceil
 from typing import Final
 
 from agentscaler.api.gate import Gate
-from agentscaler.api.quantity import parse_size
+from agentscaler.api.quantity import parse_quantity
 from agentscaler.api.tuning import Cache, Tuning
 from agentscaler.frameworks.defaults import SpecDefaults
 from agentscaler_gate.cache_size import DEFAULT_LIMIT_BYTES, max_cache_bytes
@@ -18,7 +19,7 @@ def memory_limit_bytes(gate: Gate) -> int:
     """Return the memory limit of a gate that has a cache. Without a limit, the gate assumes the default one."""
     limits = (gate.resources or {}).get("limits")
     try:
-        return parse_size(limits["memory"]) if isinstance(limits, dict) else DEFAULT_LIMIT_BYTES
+        return ceil(parse_quantity(limits["memory"])) if isinstance(limits, dict) else DEFAULT_LIMIT_BYTES
     except (KeyError, ValueError):  # the API server reports an invalid quantity when the Deployment is written
         return DEFAULT_LIMIT_BYTES
 

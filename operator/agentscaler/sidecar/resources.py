@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from kubernetes.utils.quantity import parse_quantity
-
 from agentscaler.api.platform import Platform
-from agentscaler.api.quantity import format_size
+from agentscaler.api.quantity import format_size, parse_quantity
 from agentscaler_gate.cache_size import DEFAULT_LIMIT_BYTES
 
 _CACHE_MEMORY: Final = ("160Mi", format_size(DEFAULT_LIMIT_BYTES))
@@ -40,7 +38,7 @@ def with_platform(defaults: Mapping[str, Any], platform: Platform, *, cache: boo
     # Kubernetes rejects a request above its limit, and the administrator cannot know each gate's defaults.
     requests, limits = merged["requests"], merged["limits"]
     for name in requests.keys() & limits.keys() if platform.gate_resources else ():
-        if parse_quantity(requests[name]) > parse_quantity(limits[name]):  # type: ignore[no-untyped-call]
+        if parse_quantity(requests[name]) > parse_quantity(limits[name]):
             is_limit_set = name in platform.gate_resources.get("limits", {})
             requests[name] = limits[name] = limits[name] if is_limit_set else requests[name]
     return merged
@@ -50,9 +48,6 @@ def _is_guaranteed(resources: Mapping[str, Any], name: str) -> bool:
     limit = (resources.get("limits") or {}).get(name)
     request = (resources.get("requests") or {}).get(name, limit)  # Kubernetes defaults a request to the limit
     try:
-        return bool(parse_quantity(str(request)) == parse_quantity(str(limit)))  # type: ignore[no-untyped-call]
-    except (
-        ValueError,
-        ArithmeticError,
-    ):  # no limit, or a quantity that the API server will reject with a better message
+        return parse_quantity(request) == parse_quantity(limit)
+    except ValueError:  # no limit, or a quantity that the API server will reject with a better message
         return False

@@ -7,9 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from kubernetes.utils.quantity import parse_quantity
-
 from agentscaler.api.gate import Gate
+from agentscaler.api.quantity import parse_quantity
 from agentscaler.sidecar.args import AGENT_PORT, NO_ARGS, OPTIONS, GateArgs
 from agentscaler.sidecar.egress import PROVIDERS
 from agentscaler.sidecar.peers import service_name
@@ -125,9 +124,9 @@ def _quantities(resources: Mapping[str, Any]) -> object:
     """Return comparable resources. The API server stores 0.5 as 500m."""
     try:
         return {
-            (section, name): parse_quantity(str(value))  # type: ignore[no-untyped-call]
+            (section, name): parse_quantity(value)
             for section in ("requests", "limits")
             for name, value in (resources.get(section) or {}).items()
         }
-    except (ValueError, ArithmeticError, AttributeError):  # The API server rejects these with a better message.
+    except (ValueError, AttributeError):  # The API server rejects these with a better message.
         return resources

@@ -6,12 +6,10 @@ import json
 import sys
 from collections.abc import Iterator, Mapping
 from functools import lru_cache
-from math import isfinite
 from types import MappingProxyType
 from typing import Any
 
-from kubernetes.utils.quantity import parse_quantity
-
+from agentscaler.api.quantity import parse_quantity
 from agentscaler.kube.manifests.disruption_marks import marks_of
 from agentscaler.kube.manifests.owned_objects import (
     DELETION_COST,
@@ -311,7 +309,7 @@ def integer(text: Any) -> int | None:
 @lru_cache(maxsize=4096)
 def _quantity(text: str) -> float | None:
     try:
-        amount = float(parse_quantity(text))  # type: ignore[no-untyped-call]  # untyped library
-    except (ValueError, ArithmeticError):
+        amount = float(parse_quantity(text))
+    except ValueError:
         return None
-    return amount if isfinite(amount) and amount >= 0 else None
+    return amount if amount >= 0 else None

@@ -8,7 +8,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agentscaler.api.quantity import SIZE_PATTERN, format_size, parse_size, parse_tolerance, percent_to_ratio
+from agentscaler.api.quantity import (
+    SIZE_PATTERN,
+    format_size,
+    parse_quantity,
+    parse_size,
+    parse_tolerance,
+    percent_to_ratio,
+)
 
 
 @pytest.mark.parametrize(
@@ -37,6 +44,17 @@ def test_a_size_is_read_as_kubernetes_reads_it(text: int | str, size_bytes: int)
 def test_invalid_size_error_shows_the_correct_form(text: str) -> None:
     with pytest.raises(ValueError, match=r"write it as 256Mi, 1G or plain bytes"):
         parse_size(text)
+
+
+@pytest.mark.parametrize(("text", "amount"), [("1e9", 10**9), (1e9, 10**9), ("500m", 0.5), ("1Ei", 2**60)])
+def test_a_quantity_has_the_whole_grammar_of_kubernetes(text: object, amount: float) -> None:
+    assert parse_quantity(text) == amount
+
+
+@pytest.mark.parametrize("text", ["", "64MB", "NaN", "sNaNMi", "Infinity", "1e999999", "1e999999Ei", True, None])
+def test_an_invalid_quantity_raises_only_value_error(text: object) -> None:
+    with pytest.raises(ValueError, match=r"not a quantity|Invalid"):
+        parse_quantity(text)
 
 
 @given(st.from_regex(SIZE_PATTERN, fullmatch=True))

@@ -108,6 +108,9 @@ def test_memory_limit_without_room_for_a_cache_is_rejected() -> None:
         (limited("144Mi"), 12),
         (limited("0.5Gi"), 288),
         (limited("4Gi"), 1024),
+        (limited("5.36870912e8"), 288),
+        (limited("536870912000m"), 288),
+        (limited("1e999999"), 96),
     ],
 )
 def test_default_bounds_follow_the_memory_limit(gate: dict[str, Any], max_mebibytes: int) -> None:
