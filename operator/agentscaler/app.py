@@ -24,11 +24,11 @@ from agentscaler.frameworks.registry import PRESETS
 from agentscaler.kopf_watch import Watch
 from agentscaler.kube.client import crd_check
 from agentscaler.kube.client.api import KubeApi
-from agentscaler.kube.client.connection import load_configuration
+from agentscaler.kube.client.connection import load_configuration, own_namespace
 from agentscaler.kube.client.election import Election
 from agentscaler.kube.client.errors import Unavailable
 from agentscaler.kube.client.leadership import Leadership
-from agentscaler.kube.client.lease import Candidate, Lease, Timings, own_namespace
+from agentscaler.kube.client.lease import Candidate, Lease, Timings
 from agentscaler.kube.client.permissions import Permissions
 from agentscaler.kube.read.targets import Targets
 from agentscaler.kube.shards.election import Shards

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import time
-from pathlib import Path
 from typing import Any, Self
 
 from kubernetes import config
 
-from agentscaler.kube.client.connection import Body, Connection, Request, load_configuration
+from agentscaler.kube.client.connection import Body, Connection, Request, load_configuration, own_namespace
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Throttled, Unauthorized, Unavailable
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler_cli.common import port_forward
@@ -17,7 +16,6 @@ TIMEOUT_SECONDS = (3.0, 15.0)
 RETRIES = 3
 MAX_WAIT_SECONDS = 2.0
 NO_CRD = "the CRD is not installed in this cluster: run `agentscaler crds | kubectl apply --server-side -f -`"
-_SERVICE_ACCOUNT_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 
 class CliError(Exception):
@@ -128,8 +126,4 @@ def _namespace(kubeconfig: str | None) -> str:
         context: dict[str, Any] = config.list_kube_config_contexts(kubeconfig)[1]  # type: ignore[no-untyped-call]  # untyped library
         return str(context["context"].get("namespace") or "default")
     except config.ConfigException:
-        pass
-    try:
-        return _SERVICE_ACCOUNT_NAMESPACE.read_text(encoding="utf-8").strip()
-    except OSError:
-        return "default"
+        return own_namespace() or "default"

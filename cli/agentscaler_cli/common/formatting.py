@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.catalog.signals import CATALOGUE
+from agentscaler.core.model import wording
 
 PIPE_WIDTH = 250
 """Output width when stdout is not a terminal, so that piped lines are not wrapped or cut."""
@@ -108,7 +109,7 @@ def quantity(name: str, value: float | str | None) -> str:
         return DASH
     match _UNITS.get(name):
         case "bytes":
-            return f"{number / 2**20:.1f}Mi"
+            return format_bytes(number)
         case "0..1":
             return f"{100 * number:.1f}%"
         case "1/s":
@@ -130,7 +131,7 @@ def format_cache(settings: dict[str, Any]) -> str:
 
 def format_bytes(size: float) -> str:
     """Format a size, rounded to Ki or to a tenth of a Mi."""
-    return f"{size / 2**10:.0f}Ki" if 0 < size < 2**20 else f"{round(size / 2**20, 1):g}Mi"
+    return wording.size(size, decimals=1)
 
 
 def format_breaker(settings: dict[str, Any]) -> str:

@@ -18,7 +18,7 @@ def test_ages_read_as_kubectl_writes_them(seconds: float, words: str) -> None:
 @pytest.mark.parametrize(
     ("name", "value", "words"),
     [
-        ("memoryMaxBytes", "157286400", "150.0Mi"),
+        ("memoryMaxBytes", "157286400", "150Mi"),
         ("errorRatio", 0.0123, "1.2%"),
         ("requestRate60", "4", "4.00/s"),
         ("queueWait", "0.25", "250ms"),

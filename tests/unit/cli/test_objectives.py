@@ -45,7 +45,7 @@ def test_a_decision_record_gives_current_values():
     assert [(row.measured, row.state.plain) for row in objective_rows(STATUS, record)] == [
         ("12.00s", "Met."),
         ("1.0%", "Above the target, but chance can explain that."),
-        ("50% (512.0Mi)", "Met."),
+        ("50% (512Mi)", "Met."),
     ]
 
 

@@ -6,13 +6,13 @@ import logging
 import os
 import socket
 from collections import OrderedDict
-from datetime import UTC, datetime
 from typing import Final
 from uuid import uuid4
 
 from agentscaler.controller.status.facts import Event
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import KubeError
+from agentscaler.kube.client.micro_time import micro_time
 from agentscaler.kube.client.paths import Resource
 from agentscaler.kube.manifests.owned_objects import MANAGER, Body
 from agentscaler.kube.watch.store import AgentDeploymentRecord
@@ -67,7 +67,7 @@ class Events:
             "apiVersion": "events.k8s.io/v1",
             "kind": "Event",
             "metadata": {"name": f"{record.name}.{uuid4().hex[:16]}", "namespace": record.namespace},
-            "eventTime": datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ"),
+            "eventTime": micro_time(now),
             "reportingController": "agentscaler.dev/operator",
             "reportingInstance": self._instance,
             "action": event.action,

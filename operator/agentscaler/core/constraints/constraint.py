@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.settings import SettingName, in_mebibytes
-from agentscaler.core.model.wording import pluralized
+from agentscaler.core.model.settings import SettingName
+from agentscaler.core.model.wording import pluralized, size
 
 
 class Constraint(NamedTuple):
@@ -43,8 +43,10 @@ class Constraint(NamedTuple):
         return self._format(self.cause.message)
 
     def _format(self, template: str) -> str:
-        format_bound = in_mebibytes if self.setting is SettingName.CACHE else str
-        return pluralized(template.format(min=format_bound(self.min), max=format_bound(self.max), **self.numbers))
+        return pluralized(template.format(min=self._shown(self.min), max=self._shown(self.max), **self.numbers))
+
+    def _shown(self, bound: int | None) -> str:
+        return size(bound) if self.setting is SettingName.CACHE and bound is not None else str(bound)
 
 
 def no_reduction(ctx: DecisionContext, cause: Cause, **numbers: object) -> Iterator[Constraint]:

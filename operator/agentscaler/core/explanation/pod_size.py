@@ -29,7 +29,7 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.usage import Usage
-from agentscaler.core.model.wording import counted, duration
+from agentscaler.core.model.wording import MEBIBYTE, counted, duration, size
 
 MIN_USAGE_SECONDS = 3600.0
 """The time, in seconds, for which the current image must be measured. A shorter time would miss more peaks."""
@@ -41,9 +41,7 @@ KILLED_MARGIN = 1.25
 """The lowest memory limit after an OOM kill, as a multiple of the limit at that time. The true need is unknown."""
 THROTTLED_SHARE = 0.85
 """The share of the CPU limit above which a pod may have been throttled. It may then need more than it has used."""
-_MEBIBYTE = 2**20
-"""The bytes in 1Mi, the unit in which memory is recommended."""
-_MEMORY_STEP_BYTES = 16 * _MEBIBYTE
+_MEMORY_STEP_BYTES = 16 * MEBIBYTE
 """Memory is rounded up to a multiple of this size, which gives round numbers for a manifest."""
 _STEPS_PER_CORE = 100
 """CPU is rounded up to a hundredth of a core, which is 10m."""
@@ -216,5 +214,4 @@ def _rounded_up(size_bytes: float) -> int:
 
 def _format_size(size_bytes: float) -> str:
     """Format a size such as `512Mi`, with one decimal below 10 MiB."""
-    decimals = 0 if size_bytes >= 10 * _MEBIBYTE else 1
-    return f"{size_bytes / _MEBIBYTE:.{decimals}f}Mi"
+    return size(size_bytes, decimals=0 if size_bytes >= 10 * MEBIBYTE else 1)

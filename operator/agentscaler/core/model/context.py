@@ -18,8 +18,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
-from math import inf
 
+from agentscaler.core.model.histogram import value_at_rank
 from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.policy import NO_LIMIT, Mode, Policy
@@ -179,8 +179,8 @@ class DecisionContext:
         mean_seconds = self.value(SignalName.SERVICE_TIME)
         if not mean_seconds:
             return 1.0
-        median_seconds = _median_seconds(self.observation.service_buckets)
-        if median_seconds is None:
+        median_seconds = value_at_rank(((0.0, 0.0), *self.observation.service_buckets), 0.5)
+        if not median_seconds:
             return 1.0
         mean_over_median = mean_seconds / median_seconds
         return max(mean_over_median * mean_over_median - 1.0, 0.0)
@@ -271,15 +271,3 @@ class DecisionContext:
         if budget_bytes is None:
             return 0.0
         return max(self.amount(SignalName.MEMORY_MAX_BYTES) - budget_bytes, 0.0)
-
-
-def _median_seconds(buckets: tuple[tuple[float, float], ...]) -> float | None:
-    """Interpolate the median of `Observation.service_buckets`. Return None if it is above the last finite bound."""
-    lower_bound = 0.0
-    lower_share = 0.0
-    for upper_bound, upper_share in buckets:
-        if upper_share >= 0.5 and 0 < upper_bound < inf:
-            return lower_bound + (upper_bound - lower_bound) * (0.5 - lower_share) / (upper_share - lower_share)
-        lower_bound = upper_bound
-        lower_share = upper_share
-    return None

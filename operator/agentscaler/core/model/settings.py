@@ -17,13 +17,7 @@ from enum import StrEnum
 from typing import Any
 
 from agentscaler.core.model.values import replace
-from agentscaler.core.model.wording import pluralized
-
-_KIBIBYTE = 2**10
-"""The bytes in the unit `Ki`."""
-
-_MEBIBYTE = 2**20
-"""The bytes in the unit `Mi`."""
+from agentscaler.core.model.wording import KIBIBYTE, MEBIBYTE, pluralized, size
 
 _MIN_WHOLE_UNITS = 32
 """A cache size is rounded to a unit only if it has this many of them. Rounding then loses at most 1/32, or 3 %."""
@@ -49,11 +43,8 @@ class Cache:
 
     def __str__(self) -> str:
         """Format the size and TTL, such as `256Mi, 900s`. Values that are not set are left out."""
-        is_below_one_mebibyte = 0 < (self.max_bytes or 0) < _MEBIBYTE
-        unit_bytes = _KIBIBYTE if is_below_one_mebibyte else _MEBIBYTE
-        unit = "Ki" if is_below_one_mebibyte else "Mi"
-        size = None if self.max_bytes is None else self.max_bytes / unit_bytes
-        return _join_with_units((size, unit), (self.ttl_seconds, "s"))
+        shown_size = "" if self.max_bytes is None else size(self.max_bytes)
+        return ", ".join(filter(None, (shown_size, _join_with_units((self.ttl_seconds, "s")))))
 
 
 @dataclass(frozen=True)
@@ -140,14 +131,9 @@ def describe(settings: Settings, setting: SettingName) -> int | str | None:
     return str(value) or None  # a cache or a breaker without any value formats as an empty string
 
 
-def in_mebibytes(size: int | None) -> str:
-    """Format a number of bytes, such as `256Mi`."""
-    return "-" if size is None else f"{size / _MEBIBYTE:.0f}Mi"
-
-
 def whole_size(size_bytes: int) -> int:
     """Round a computed cache size down to whole Mi or Ki, so that status can show it exactly in that unit."""
-    for unit_bytes in (_MEBIBYTE, _KIBIBYTE):
+    for unit_bytes in (MEBIBYTE, KIBIBYTE):
         if size_bytes >= _MIN_WHOLE_UNITS * unit_bytes:
             return size_bytes - size_bytes % unit_bytes
     return size_bytes

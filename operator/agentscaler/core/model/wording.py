@@ -11,6 +11,12 @@ import re
 _NUMBER_WITH_NOUN = re.compile(r"(?P<number>\d[\d.,]*)(?P<words>(?: [a-z-]+){1,2})\(s\)")
 """A number, one or two words, and the marker `(s)`, such as `3 busy pod(s)`."""
 
+KIBIBYTE = 2**10
+"""The bytes in the unit `Ki`."""
+
+MEBIBYTE = 2**20
+"""The bytes in the unit `Mi`."""
+
 _TIME_UNITS = ((86_400, "day"), (3600, "hour"))
 """The seconds and the name of each unit above the minute, largest first."""
 
@@ -34,6 +40,13 @@ def duration(seconds: float) -> str:
         if seconds >= unit_seconds:
             return counted(seconds // unit_seconds, unit)
     return counted(seconds // 60, "minute")
+
+
+def size(size_bytes: float, decimals: int = 0) -> str:
+    """Format a size for people: in whole Ki below 1Mi, and otherwise in Mi with at most these decimals."""
+    if 0 < size_bytes < MEBIBYTE:
+        return f"{size_bytes / KIBIBYTE:.0f}Ki"
+    return f"{round(size_bytes / MEBIBYTE, decimals):.15g}Mi"
 
 
 def pluralized(text: str) -> str:

@@ -13,6 +13,7 @@ from copy import copy
 from dataclasses import dataclass, field
 from importlib.util import find_spec
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any, cast
 from urllib.parse import unquote, urlencode, urlsplit
 
@@ -29,6 +30,7 @@ from agentscaler.kube.client.paths import Access, access
 Body = dict[str, Any]
 
 _CHUNK_BYTES = 256 * 1024
+_OWN_NAMESPACE = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,6 +55,14 @@ class Request:
     def access(self) -> Access:
         """The operation, as RBAC checks it."""
         return access(self.method, self.path)
+
+
+def own_namespace() -> str:
+    """Return the namespace of this process's pod; empty outside a cluster."""
+    try:
+        return _OWN_NAMESPACE.read_text(encoding="utf-8").strip()
+    except OSError:
+        return ""
 
 
 def load_configuration(kubeconfig: str | None = None) -> client.Configuration:

@@ -14,9 +14,7 @@ from collections import Counter
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-from datetime import UTC, datetime
 from enum import Enum, auto
-from pathlib import Path
 from typing import Final
 
 from kubernetes import client
@@ -24,10 +22,10 @@ from kubernetes import client
 from agentscaler.kube.client.connection import Body, Connection, Request
 from agentscaler.kube.client.errors import Conflict, Forbidden, KubeError, NotFound
 from agentscaler.kube.client.leadership import boot_seconds
+from agentscaler.kube.client.micro_time import micro_time
 from agentscaler.kube.client.paths import LEASES, Access
 
 _RELEASE_ATTEMPTS: Final = 3
-_OWN_NAMESPACE: Final = Path("/var/run/secrets/kubernetes.io/serviceaccount/namespace")
 
 logger = logging.getLogger(__name__)
 
@@ -42,14 +40,6 @@ class Result(Enum):
     """The request failed, so the holder is unknown."""
 
 
-def own_namespace() -> str:
-    """Return the namespace of this process's pod; empty outside a cluster."""
-    try:
-        return _OWN_NAMESPACE.read_text(encoding="utf-8").strip()
-    except OSError:
-        return ""
-
-
 def new_identity() -> str:
     """Return an identity that is unique across processes and restarts: the pod name plus a random suffix."""
     return f"{socket.gethostname()}_{uuid.uuid4().hex[:12]}"
@@ -58,11 +48,6 @@ def new_identity() -> str:
 def shard_lease_names(name: str, count: int) -> list[str]:
     """Return the names of the shards' Leases. With one shard, the main Lease `name` is the only one."""
     return [f"{name}-shard-{shard}" for shard in range(count)] if count > 1 else []
-
-
-def timestamp() -> str:
-    """Return the current time in the format of a Lease."""
-    return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,7 +196,7 @@ class Lease:
     async def _write(self, lease: Body | None, holder: str, annotations: Mapping[str, str] | None = None) -> Body:
         """Write the Lease, conditional on the resourceVersion that was read. `annotations` replaces all of them."""
         before = (lease or {}).get("spec") or {}
-        now = timestamp()
+        now = micro_time()
         changes = before.get("holderIdentity", "") != holder
         spec = {
             "holderIdentity": holder,

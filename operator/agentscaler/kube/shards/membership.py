@@ -15,7 +15,8 @@ from typing import Any, Final
 from agentscaler.kube.client.api import JSON
 from agentscaler.kube.client.connection import Body, Request
 from agentscaler.kube.client.errors import Conflict, Invalid
-from agentscaler.kube.client.lease import Candidate, Lease, timestamp
+from agentscaler.kube.client.lease import Candidate, Lease
+from agentscaler.kube.client.micro_time import micro_time
 
 _MEMBER: Final = "member.agentscaler.dev/"
 _COUNT: Final = "agentscaler.dev/shards"
@@ -50,7 +51,7 @@ class Membership(Lease):
 
     async def _hold(self, lease: Body | None) -> Body:
         own = {"identity": self.candidate.identity, "address": self.address, "seconds": self._lease_seconds}
-        beat = json.dumps({**own, "renewTime": timestamp()})
+        beat = json.dumps({**own, "renewTime": micro_time()})
         if lease is None or self.holder != self._identity or _COUNT not in _annotations(lease):
             # Members of an earlier holder have left or expired, or the Lease would not be free.
             ours = self.holder == self._identity
@@ -65,7 +66,7 @@ class Membership(Lease):
         """Renew the Lease, and remove the members that have expired unless they have just renewed."""
         expired, self._expired = self._expired, {}
         changes: list[Body] = [
-            {"op": "add", "path": "/spec/renewTime", "value": timestamp()},
+            {"op": "add", "path": "/spec/renewTime", "value": micro_time()},
             {"op": "add", "path": _pointer(self._key), "value": beat},
         ]
         # Members differ while a rollout changes the timings. A candidate must wait for the one that counts longest.

@@ -15,6 +15,7 @@ from itertools import pairwise
 from math import inf
 from typing import Final
 
+from agentscaler.core.model.histogram import value_at_rank
 from agentscaler.core.model.observation import Health, Signal
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.core.model.runs import OUTLIER_SHARE
@@ -57,9 +58,8 @@ def split(
 
 def quantile_of(rates: Counts, quantile: float) -> float:
     """Interpolate as `histogram_quantile` does. Above the highest finite bound, the result is that bound."""
-    rank = quantile * rates[-1][1]
-    (lower, below), (upper, within) = next(pair for pair in pairwise(rates) if pair[1][1] >= rank)
-    return lower if upper == inf else lower + (upper - lower) * (rank - below) / (within - below)
+    value = value_at_rank(rates, quantile * rates[-1][1])
+    return rates[-2][0] if value is None else value
 
 
 def count_only_runs(signals: dict[S, Signal], found: Split | None) -> None:
