@@ -30,7 +30,7 @@ from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.policy import choices
 from agentscaler.policy.resolve import Resolved
 from agentscaler.sidecar.shutdown import with_grace_period
-from agentscaler.stored import settings_file, stored_state
+from agentscaler.stored import live_migrations, settings_file, stored_state
 
 
 def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observation, ...]) -> None:
@@ -41,8 +41,9 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     tracked.progress.template.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
     state = stored_state.stored(record.status)
     tracked.progress.status.saved_at = state.decided_at
-    if live.workload is not None and (template := live.workload.template).former_version:
-        state = stored_state.with_version_renamed(state, template.former_version, template.version)
+    if live.workload is not None:
+        template = live.workload.template
+        state = live_migrations.with_current_template_hash(state, template.former_version, template.version)
     text = recovered_tuning(record, live.configmap) if live.configmap is not None else None
     settings = settings_file.settings_of(text) if text else None
     target = _target(record, resolved, live, state)
@@ -76,6 +77,7 @@ def propose(item: WorkItem, inputs: Inputs) -> Inputs:
     state = _without(state, resolved.absent)
     if not item.is_decision_due and tracked.decision is not None:
         return values.replace(inputs, previous_state=state, decision=tracked.decision)
+    state = live_migrations.with_latency_limit_as_rate(state, inputs.observation)
     target = _target(inputs.record, resolved, inputs.live, state)
     target = values.replace(target, standby=inputs.standby, pod_memory=inputs.pod_memory)
     decision = decide(resolved.policy, target, inputs.observation, state, inputs.now)

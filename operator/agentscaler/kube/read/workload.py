@@ -40,7 +40,7 @@ class Template:
     version: str = ""
     """Like the fingerprint, but a restart for new settings or a new gate does not change it."""
     former_version: str = ""
-    """The version that 0.4.0 stored for this template; empty if that cannot differ."""
+    """The version that 0.4.0 stored for this template; empty if that cannot differ. See `stored.live_migrations`."""
     labels: Mapping[str, str] = field(default_factory=dict)
     annotations: Mapping[str, str] = field(default_factory=dict)
     containers: tuple[str, ...] = ()

@@ -41,6 +41,17 @@ async def test_service_that_learns_nothing_causes_no_write(stage: Stage) -> None
     assert await writes_within(stage, 130) == 0
 
 
+async def test_the_latency_limit_of_an_early_release_becomes_the_limit_of_the_search(stage: Stage) -> None:
+    stage.apply(objectives={"latency": {"quantile": "0.95", "targetMilliseconds": 60_000}})
+    await stage.tick(2)
+    path = AGENT_DEPLOYMENTS.path(stage.namespace, "one", "status")
+    stage.merge(path, {"status": {"memory": {"core": {"latency_limit": {"concurrency": 2.0}}}}})
+    stage.start()
+    await stage.tick(4)
+
+    assert (state(stage).search.limit, state(stage).latency_limit) == (2.0, None), "A run takes one second."
+
+
 async def test_neither_a_restart_for_workers_nor_an_upgrade_is_a_new_version(stage: Stage) -> None:
     env = [
         {"name": "RETRIES", "value": "2"},  # By chance, it equals a worker count.

@@ -25,23 +25,10 @@ from agentscaler.core.model.load import Work
 from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.core.model.search import Search, Sign, Tally, Verdict
-from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.values import replace
 
 SHARE_KEPT_AFTER_RELEASE = 2 / 3
 """The share of the good rate that still counts for a new version of the agent, which may serve fewer runs."""
-
-
-def take_over_latency_limit(ctx: DecisionContext) -> ControllerState:
-    """Convert the limit on the runs per pod that early operators stored, so that an upgrade removes no pods.
-
-    For example, a limit of 4 runs per pod that take 10 s each is a pod rate of 0.4.
-    """
-    old_limit = ctx.state.latency_limit
-    if old_limit is None or run_seconds(ctx) <= 0:
-        return ctx.state
-    search = replace(ctx.state.search, limit=old_limit.concurrency / run_seconds(ctx), sign=Sign.LATENCY)
-    return replace(ctx.state, search=search, latency_limit=None)
 
 
 def learn_search(ctx: DecisionContext) -> Search:

@@ -17,9 +17,11 @@ from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.search import Sign
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.stored import stored_state
+from agentscaler.stored.live_migrations import with_latency_limit_as_rate
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.threads import Threaded
 from tests.support.core.ungated import Ungated
+from tests.support.core.worlds import observe
 from tests.support.effort import SEED, costly_cases
 
 pytestmark = pytest.mark.slow
@@ -123,7 +125,9 @@ def test_a_restart_keeps_the_pods_that_help():
 
 def test_the_latency_limit_of_an_earlier_version_keeps_its_pods():
     service = Ungated(Agent(seconds=10), 3, latency=60, pods=15).run(100)
-    service.state = stored_state.decode({"version": 5, "latency_limit": {"concurrency": 2.0}})
+    old = stored_state.decode({"version": 5, "latency_limit": {"concurrency": 2.0}})
+    assert with_latency_limit_as_rate(old, observe(service_time=Health.EMPTY)) == old, "it waits for a run time"
+    service.state = with_latency_limit_as_rate(old, observe(service_time=10.0))
     assert service.run(300).last.settings.replicas >= 10
     assert service.state.latency_limit is None
 

@@ -324,7 +324,7 @@ def test_a_new_image_without_the_counters_loses_its_ceiling():
 @pytest.mark.parametrize(
     "edited",
     [
-        {"latency_limit": {"concurrency": 0}},
+        {"search": {"limit": 0, "sign": "latency"}},
         {"capacity": {"curve": {"scores": [-5.0] * 18}}},
         {"capacity": {"curve": {"scores": [0.0] * 18, "freedom": -9.0}}},
         {"capacity": {"proof": [1e300, -1e300], "assumed_concurrency": -3, "pause": {"at": 0, "value": -1}}},
