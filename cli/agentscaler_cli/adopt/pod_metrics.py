@@ -58,5 +58,6 @@ def _as_override(matcher: Matcher) -> str:
 
 
 def _whole(target: Any) -> int | None:
-    found = re.fullmatch(r"([1-9][0-9]{0,8})(\.0*)?", str(target))
+    """Round a target down, which gives no fewer pods."""
+    found = re.fullmatch(r"([1-9][0-9]{0,8})(\.[0-9]*)?", str(target))
     return int(found[1]) if found else None

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
+from typing import Final
 
-from agentscaler.files.manifest_objects import Body, at, namespace_of
+from agentscaler.files.manifest_objects import Body, at, helm_release, namespace_of, title
 from agentscaler.kube.client.errors import Forbidden, NotFound
-from agentscaler.kube.client.paths import CONFIG_MAPS, DEPLOYMENTS, SERVICES
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, DEPLOYMENTS, SERVICES, Resource
+from agentscaler.kube.watch.store import project
 from agentscaler.kube.workloads.discovery import UnscalableKindError, resource_of
 from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.signals.survey import Survey
@@ -16,6 +19,8 @@ from agentscaler_cli.inject.ports import serves
 from agentscaler_cli.inputs.advice import Advice
 from agentscaler_cli.inputs.choice import choose
 from agentscaler_cli.inputs.subject import Subject, agent_of
+
+_CLAIMS: Final = Resource("", "v1", "persistentvolumeclaims")
 
 
 def read_workload(cluster: Cluster, namespace: str, ref: WorkloadRef) -> Body:
@@ -51,8 +56,28 @@ def advise(cluster: Cluster, draft: Draft, workload: Body, survey: Survey) -> Ad
         services=[each for each in services if serves(each, workload)],
         inherited_variables=_inherited_variables(cluster, workload),
         monitor_labels=None if survey.scraped_pods else _monitor_labels(cluster),
+        claims=list(_claims(cluster, workload)),
+        siblings=dict(_siblings(cluster, workload)),
     )
     return choose(subject)
+
+
+def _claims(cluster: Cluster, workload: Body) -> Iterator[Body]:
+    for volume in at(workload, "spec", "template", "spec", "volumes") or ():
+        if name := at(volume, "persistentVolumeClaim", "claimName"):
+            with suppress(NotFound, Forbidden):
+                yield cluster.raw(_CLAIMS.path(namespace_of(workload), name))
+
+
+def _siblings(cluster: Cluster, workload: Body) -> Iterator[tuple[str, Body]]:
+    """Yield the other adopted workloads of the Helm release. An upgrade that does not name them would reset them."""
+    release, namespace = helm_release(workload), namespace_of(workload)
+    with suppress(NotFound):  # The operator is not installed yet.
+        for record in map(project, cluster.raw(AGENT_DEPLOYMENTS.path(namespace))["items"] if release else ()):
+            with suppress(CliError):  # Its workload does not exist.
+                other = read_workload(cluster, namespace, record.target) if record.adopts else workload
+                if title(other) != title(workload) and helm_release(other) == release:
+                    yield record.name, other
 
 
 def _inherited_variables(cluster: Cluster, workload: Body) -> dict[str, str]:

@@ -19,6 +19,7 @@ from agentscaler.kube.manifests.template_identity import stated_job_seconds
 from agentscaler.kube.read.live_state_parser import integer
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
 from agentscaler.policy.choices import workers_variable
+from agentscaler.policy.mapping import may_recognize, own_overrides
 from agentscaler.policy.resolve import resolve
 from agentscaler.sidecar.container import GateError
 from agentscaler.sidecar.egress import bypass_warning
@@ -273,6 +274,8 @@ def _equip(owner: Body, record: AgentDeploymentRecord, objects: Sequence[Body], 
 def _has_agent_settings(record: AgentDeploymentRecord) -> bool:
     """Return whether the operator has values for the agent itself: tuned ones, stated ones, or a framework's file."""
     assert record.spec is not None
+    if may_recognize(record.spec) and "inFlight" in own_overrides(record.spec):
+        return False  # A mapped gauge without a configured setting, as `adopt` prints it.
     tuning = record.spec_raw.get("tuning") or {}
     has_values = any(tuning.get(name) not in _WITHOUT_VALUES for name in _AGENT_SETTINGS)
     return has_values or resolve(record.spec).preset.adapter is not None

@@ -21,6 +21,7 @@ from agentscaler_cli.inputs.queues import without_queue
 from agentscaler_cli.inputs.subject import Subject
 
 _FIELDS: Final[dict[str, object]] = {"gate": {}}
+_OTHERS: Final = "other-agds.yaml"
 _MAX_NAMES: Final = 5
 _CHART_VERSION: Final = re.compile(r".+?-(v?\d+\.\d+\.\d+.*)")
 _PRECONDITIONS: Final = Note(
@@ -92,14 +93,22 @@ def _steps(subject: Subject) -> Note:
         text += "Helm 4 first needs the plugin in helm-plugin/. CHART is the chart that you have installed. "
     if gitops_tool(workload) or not helm_release(workload):
         text += "MANIFEST is a file with the workload and its Service. "
-    option = f"--agent-deployment={file}"
-    commands = [_command(subject, option)]
+    options = [f"--agent-deployment={file}"]
+    place = f"--namespace {namespace_of(workload)}"
+    # `inject` removes `replicas` from the manifest, which would otherwise reset the count.
+    preparations = [
+        f"agentscaler handover --deployment {each['kind'].lower()}/{name_of(each)} {place}"
+        for each in (workload, *subject.siblings.values())
+    ]
+    if subject.siblings:
+        text += "Every upgrade must also name the release's other AgentDeployments, or it resets their workloads. "
+        preparations.append(f"kubectl get agd {' '.join(subject.siblings)} {place} -o yaml > {_OTHERS}")
+        options.append(f"--agent-deployment={_OTHERS}")
+    commands = [_command(subject, *options)]
     if _refusal(subject, None):
         text += "The agent's port has no name, so this takes two rollouts. Wait until the first is complete."
-        commands = [_command(subject, option, f"--unnamed-port={each}") for each in UnnamedPort]
-    # `inject` removes `replicas` from the manifest, which would otherwise reset the count.
-    target = f"{workload['kind'].lower()}/{name_of(workload)}"
-    commands[0] = f"agentscaler handover --deployment {target} --namespace {namespace_of(workload)} && {commands[0]}"
+        commands = [_command(subject, *options, f"--unnamed-port={each}") for each in UnnamedPort]
+    commands[0] = " && ".join([*preparations, commands[0]])
     return Note(text, "\n".join(f"$ {each}" for each in commands))
 
 

@@ -26,7 +26,7 @@ def of_autoscaler(subject: Subject) -> Advice | None:
     metric = next((each for each in _exported(subject) if _counts_running_work(each, subject)), None)
     if metric is None:
         return None
-    capacity = f" Its target of {metric.target} is the capacity of a pod." if metric.target else ""
+    capacity = f" Its target gives a pod a capacity of {metric.target}." if metric.target else ""
     seen = found(f"the pods export {metric.name}, on which the autoscaler scales. It counts as their runs.{capacity}")
     return Advice((seen,), _fields(metric), carried=metric.origin)
 

@@ -29,6 +29,10 @@ class Subject:
     """The agent's environment variables from ConfigMaps."""
     monitor_labels: Mapping[str, str] | None = None
     """The labels that the cluster's Prometheus requires of a PodMonitor. None if they are unknown."""
+    claims: Sequence[Body] = ()
+    """The PersistentVolumeClaims that all pods mount."""
+    siblings: Mapping[str, Body] = field(default_factory=dict)
+    """The other adopted workloads of its Helm release, by the name of their AgentDeployment."""
 
     @cached_property
     def agent(self) -> Body:

@@ -126,6 +126,17 @@ async def test_status_and_explain_show_the_block_that_adopt_writes(stage: Adopti
     assert stage.metrics("voice")["inputs"]["inFlight"]["metric"] == "voice_active_calls"
 
 
+async def test_command_for_the_gate_names_the_adopted_workloads_of_the_same_release(stage: AdoptionStage) -> None:
+    releases = {"dify-api": "dify", "openhands": "dify", "tutor": "other"}
+    await serve(stage, *(BY_NAME[name] for name in releases))
+    for name, release in releases.items():
+        annotation = f"meta.helm.sh/release-name={release}"
+        stage.cluster.kubectl("annotate", "deployment", name, annotation, f"--namespace={stage.namespace}")
+        stage.apply(f"{name}-agd", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": name})
+    printed = (await adopt(stage, "dify-api")).stdout
+    assert f"kubectl get agd openhands-agd --namespace {stage.namespace} -o yaml" in printed
+
+
 async def test_settings_file_names_the_server_and_a_failing_one_prints_no_manifest(
     stage: AdoptionStage, tmp_path: Path
 ) -> None:

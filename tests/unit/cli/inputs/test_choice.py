@@ -10,6 +10,7 @@ from agentscaler.api.spec import parse_spec
 from agentscaler.policy.mapping import may_recognize
 from agentscaler.signals.survey import RecognizedExporter, Survey
 from agentscaler_cli.adopt.convert import convert
+from agentscaler_cli.inject.workloads import Options, inject
 from agentscaler_cli.inputs.advice import apply
 from agentscaler_cli.inputs.choice import choose
 from agentscaler_cli.inputs.subject import Subject
@@ -148,7 +149,8 @@ def test_gauge_of_running_work_becomes_the_input_and_leaves_recognition_on() -> 
     [
         (on_query("avg(chats_open)", metricType="Value"), {"initial": 4}),
         (on_query("sum(chats_open)", metricType="Value"), {}),
-        (on_query("sum(chats_open)", "2.5"), {}),
+        (on_query("sum(chats_open)", "2.5"), {"initial": 2}),
+        (on_query("sum(chats_open)", "0.5"), {}),
         (
             replace(
                 WEB,
@@ -160,7 +162,7 @@ def test_gauge_of_running_work_becomes_the_input_and_leaves_recognition_on() -> 
         ),
     ],
 )
-def test_only_a_whole_target_per_pod_is_a_capacity(shape: Shape, workers: Body) -> None:
+def test_only_a_target_per_pod_is_a_capacity(shape: Shape, workers: Body) -> None:
     spec, _ = adopted(shape, exporting("chats_open"))
     assert spec["signals"]["overrides"]["inFlight"]["metric"] == "chats_open"
     assert spec["tuning"]["workers"] == workers
@@ -225,6 +227,26 @@ def test_pods_that_are_not_scraped_come_first_with_their_monitor() -> None:
 def test_command_for_the_gate_fits_the_tool_that_deploys(metadata: Body, command: str) -> None:
     _, comments = adopted(WEB, metadata=metadata)
     assert f"$ agentscaler handover --deployment deployment/web --namespace shop && {command}" in comments
+
+
+def test_command_for_the_gate_keeps_the_other_adopted_workloads_of_the_release() -> None:
+    siblings = {"jobs": {"kind": "Deployment", "metadata": {"name": "worker"}}}
+    _, comments = adopted(WEB, metadata={"annotations": {"meta.helm.sh/release-name": "store"}}, siblings=siblings)
+    assert (
+        "&& agentscaler handover --deployment deployment/worker --namespace shop "
+        "&& kubectl get agd jobs --namespace shop -o yaml > other-agds.yaml && helm upgrade store"
+    ) in comments
+    assert "--agent-deployment=web-agd.yaml --post-renderer-args --agent-deployment=other-agds.yaml" in comments
+
+
+def test_the_manifest_for_a_gauge_changes_no_pod_at_the_switch() -> None:
+    shape = on_query("sum(app_requests_in_progress)", "2.5")
+    spec, _ = adopted(shape, exporting("app_requests_in_progress"))
+    assert spec["tuning"]["workers"] == {"initial": 2}
+    workload = shape.manifests()[0]
+    options = Options(agent_deployments=[{"kind": "AgentDeployment", "metadata": {"name": "web"}, "spec": spec}])
+    stream, _ = inject(yaml.safe_dump(workload), options)
+    assert stream.objects()[0]["spec"]["template"] == workload["spec"]["template"]
 
 
 def test_port_without_a_name_takes_two_rollouts() -> None:
