@@ -13,7 +13,8 @@ from pydantic.alias_generators import to_camel, to_snake
 
 from agentscaler import __version__
 from agentscaler.api.platform import NO_PLATFORM, Platform
-from agentscaler.files.yaml_files import decoded, texts
+from agentscaler.files.text_files import read_text
+from agentscaler.files.yaml_files import invisible_cause, texts
 from agentscaler.signals.client.servers import Server
 
 PREFIX = "AGENTSCALER_"
@@ -161,10 +162,13 @@ def _from_file(config: Path | None) -> dict[str, Any]:
         return {}
     try:
         # Scalars stay strings until the model converts them: `0042` may be the name of a tenant.
-        content = texts(decoded(config.read_bytes()))
+        text = read_text(config)
+        content = texts(text)
     except (OSError, ValueError) as error:
         raise SettingsError(f"{config}: {error}") from error
     except yaml.YAMLError as error:
+        if cause := invisible_cause(error, text):
+            raise SettingsError(f"{config}, line {cause[0] + 1}: invalid YAML: {cause[1]}") from None
         # The error's own message quotes the line, which may contain a secret.
         raise SettingsError(f"{config}{_place(error)}: invalid YAML") from None
     if content is None:

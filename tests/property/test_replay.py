@@ -50,7 +50,7 @@ def test_recorded_decision_replays_bit_for_bit(
     for each in story:
         made = record_of(each)
         text = json.dumps(to_json(made), allow_nan=False, indent=2 if indented else None)
-        (plain,) = parse(text, "a record")
+        (plain,) = parse(text.split("\n"), "a record")
         assert replayed(plain).differences == ()
         again = decide(*from_json(plain).inputs())
         assert again == made.decision
@@ -65,6 +65,6 @@ def test_retained_records_replay_in_order(
     ring = Records()
     for each in story:
         ring.add(record_of(each))
-    kept = parse(json.dumps({"records": ring.of("ns", "one")}), "records")
+    kept = list(parse([json.dumps({"records": ring.of("ns", "one")})], "records"))
     assert [each["now"] for each in kept] == sorted(each["now"] for each in kept)
     assert all(replayed(plain).differences == () for plain in kept)

@@ -22,6 +22,8 @@ _CONVERTERS: Final = {
     "ScaledObject": convert_scaled_object,
     HTTP_SCALED_OBJECT: convert_http_scaled_object,
 }
+KINDS: Final = (*_CONVERTERS, *WORKLOADS)
+"""The kinds of which `convert` reads more than the kind."""
 _KEDA_LABEL: Final = "scaledobject.keda.sh/name"
 _RETIRED_VERSIONS: Final = ("extensions/v1beta1", "apps/v1beta1", "apps/v1beta2")
 _INTEGRATION: Final = (

@@ -8,6 +8,7 @@ from typing import Any, Self
 
 from kubernetes import config
 
+from agentscaler.files.manifest_objects import closest
 from agentscaler.kube.client.connection import Body, Connection, Request, load_configuration
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Throttled, Unauthorized, Unavailable
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
@@ -72,7 +73,9 @@ class Cluster:
             others = [body["metadata"]["name"] for body in self.list(namespace)]
         except KubeError as error:
             raise cli_error(error) from error
-        known = f"available: {', '.join(others)}" if others else "the namespace has none, so try another one with -n"
+        known = (
+            f"available: {closest(name, others)}" if others else "the namespace has none, so try another one with -n"
+        )
         raise CliError(f"AgentDeployment {name} not found in namespace {namespace}; {known}")
 
     def raw(self, path: str, params: dict[str, str | int] | None = None, *, read_seconds: float | None = None) -> Body:

@@ -7,6 +7,7 @@ import sys
 from datetime import UTC, datetime
 from typing import IO, Any, cast
 
+import iso8601
 from rich.console import Console
 from rich.table import Table
 from rich.text import Text
@@ -89,10 +90,9 @@ def unix(timestamp: str | None) -> float | None:
     if not timestamp:
         return None
     try:
-        moment = datetime.fromisoformat(timestamp)
-    except ValueError:
+        return iso8601.parse_date(timestamp).timestamp()
+    except iso8601.ParseError:
         return None
-    return (moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()
 
 
 def clock(seconds: float) -> str:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-import re
 import time
 from dataclasses import replace
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Final
 
+import durationpy
+import iso8601
 import typer
 
 from agentscaler import operator_settings
@@ -19,7 +19,6 @@ from agentscaler.signals.client.servers import Server
 from agentscaler_cli.common.cluster import CliError
 
 TIMEOUT_SECONDS: Final = 60.0
-_UNITS = {"m": 60.0, "h": 3600.0, "d": 86_400.0, "w": 7 * 86_400.0}
 
 Since = Annotated[
     str, typer.Option(metavar="7d", help="Length of the period, such as 90m, 12h, 7d or 2w. From 30m to 31d.")
@@ -55,8 +54,10 @@ def duration(text: str, *, shortest: str, longest: str) -> float:
 
 
 def _seconds(text: str) -> float:
-    match = re.fullmatch(r"(\d+(?:\.\d+)?)([mhdw])", text)
-    return float(match[1]) * _UNITS[match[2]] if match else 0.0
+    try:
+        return durationpy.from_str(text).total_seconds()
+    except durationpy.DurationError:
+        return 0.0
 
 
 def moment(text: str | None) -> float:
@@ -68,12 +69,11 @@ def moment(text: str | None) -> float:
     if text is None:
         return time.time()
     try:
-        at = datetime.fromisoformat(text)
-    except ValueError as error:
+        return iso8601.parse_date(text).timestamp()
+    except iso8601.ParseError as error:
         raise CliError(
             f"Invalid --until {text!r}. Use an ISO 8601 time, such as 2026-01-31T12:00:00Z.", exit_code=2
         ) from error
-    return (at if at.tzinfo else at.replace(tzinfo=UTC)).timestamp()
 
 
 def server(url: str | None, config: Path | None, spec: AgentDeploymentSpec, scrape_seconds: int) -> Server:

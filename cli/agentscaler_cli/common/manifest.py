@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import re
-import sys
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Any
 
 import yaml
 
 from agentscaler.api.crd import API_VERSION, KIND, NAME_RULES, ObjectName
+from agentscaler.api.size import excess
 from agentscaler.api.spec import AgentDeploymentSpec, SpecError, parse_spec
 from agentscaler.core.constraints.schedules import zone
 from agentscaler.core.model.policy import Policy
-from agentscaler.files.yaml_files import decoded, documents, objects_in
+from agentscaler.files.manifest_objects import closest
+from agentscaler.files.text_files import read_text, source_of
+from agentscaler.files.yaml_files import documents, objects_in, single_kind, split, stated_kinds, syntax_error
 from agentscaler.policy.resolve import resolve
 from agentscaler_cli.common.cluster import CliError
 
@@ -27,27 +28,36 @@ def is_manifest(name: str) -> bool:
     return name.lower().endswith(SUFFIXES)
 
 
-def read_objects(file: Path) -> list[dict[str, Any]]:
+def read_objects(file: Path, kinds: Collection[str]) -> list[dict[str, Any]]:
     """Read the Kubernetes objects in a YAML or JSON file, or on standard input if its name is `-`.
+
+    Args:
+        file: The file.
+        kinds: The kinds of interest. An object of another kind may have no other field than `kind`.
 
     Raises:
         CliError: The file is unreadable.
     """
-    name, read = ("standard input", sys.stdin.buffer.read) if str(file) == "-" else (file, file.read_bytes)
+    source = source_of(file)
+    name = source or "standard input"
     try:
-        text = decoded(read())
+        parts = split(read_text(source))
+        text = "".join(_abridged(each, kinds) for each in parts)
         values = documents(text)
     except (OSError, ValueError) as error:
         raise CliError(f"{name}: {error}", exit_code=2) from error
     except yaml.YAMLError as error:
-        mark = getattr(error, "problem_mark", None)
-        place = f", line {mark.line + 1}" if mark is not None else ""
-        what = getattr(error, "problem", None) or "it contains binary data"
-        raise CliError(f"{name}{place}: the file is not YAML: {what}", exit_code=2) from error
+        raise CliError(f"{name} is not YAML: {syntax_error(error, text)}", exit_code=2) from error
     # YAML keeps the last value of a repeated key, so joined files would lose all objects but one.
-    if len(re.findall("^kind:", text, flags=re.MULTILINE)) > len(values):
+    if any(len(stated_kinds(each)) > 1 for each in parts):
         raise CliError(f"{name}: a document has two objects: separate them with a line `---`", exit_code=2)
     return list(objects_in(values))
+
+
+def _abridged(document: str, kinds: Collection[str]) -> str:
+    """Reduce a document of no interest to its kind and its number of lines, because a CRD takes long to parse."""
+    kind = single_kind(document)
+    return document if kind is None or kind in kinds else f"--- {{kind: '{kind}'}}" + "\n" * document.count("\n")
 
 
 def read_manifest(file: Path, name: str | None = None) -> dict[str, Any]:
@@ -60,11 +70,11 @@ def read_manifest(file: Path, name: str | None = None) -> dict[str, Any]:
     Raises:
         CliError: The file is unreadable, has no single matching AgentDeployment, or that object is invalid.
     """
-    found = [each for each in read_objects(file) if each["kind"] == KIND]
+    found = [each for each in read_objects(file, (KIND,)) if each["kind"] == KIND]
     named = [each for each in found if name is not None and _name(each) == name]
     chosen = named if len(found) > 1 and named else found
     if len(chosen) != 1:
-        names = ", ".join(str(_name(each)) for each in found) or "none"
+        names = closest(name or "", (str(_name(each)) for each in found)) or "none"
         raise CliError(f"{file}: expected exactly one AgentDeployment, found {names}", exit_code=2)
     if problems := [*_envelope_problems(chosen[0]), *_spec_problems(chosen[0])]:
         raise CliError(f"{file}: the manifest is not valid: {'; '.join(problems)}", exit_code=2)
@@ -95,6 +105,9 @@ def _envelope_problems(body: dict[str, Any]) -> Iterator[str]:
 
 def _spec_problems(body: dict[str, Any]) -> Iterator[str]:
     """Yield the errors in `spec`, including unknown time zones, whose schedules would be ignored silently."""
+    if too_large := excess(body.get("spec") or {}):
+        yield too_large
+        return
     try:
         spec = parse_spec(body.get("spec") or {})
     except SpecError as error:

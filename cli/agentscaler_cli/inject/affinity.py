@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from typing import Any, Final
 
 from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of, same_namespace, title
 from agentscaler.kube.read.affinity import ANNOTATION, affinity_setting, sticky_annotation
 from agentscaler.sidecar.running import args_of, sidecar_of
 from agentscaler_cli.inject.ports import services_of
-from agentscaler_cli.inject.stream import InjectError, Stream
+from agentscaler_cli.inject.stream import Stream
 
 _ROUTES: Final = ("Ingress", "HTTPRoute", "Route", "IngressRoute", "TraefikService", "HTTPProxy", "Mapping")
 """The kinds that name the Services to which they send requests."""
@@ -36,15 +35,14 @@ _STICKY_ALGORITHM: Final = re.compile(r"(?i)hash|sticky|^(cookie|maglev|hrw)$")
 _NAME_FIELDS: Final = frozenset({"name", "serviceName"})
 _HOST_FIELDS: Final = {"DestinationRule": "host", "Mapping": "service"}
 """The kinds that name a Service by its DNS name, with the field that has it."""
+NAMING_KINDS: Final = frozenset(_ROUTES).difference(_HOST_FIELDS)
+"""The kinds that matter to a Service only if they have its name. A host can also be a wildcard."""
 
 
-def routing_objects(text: str) -> list[Body]:
+def routing_objects(stream: Stream) -> list[Body]:
     """Return the objects in the manifests that can have affinity, apart from Services."""
-    found: list[Body] = []
-    for kind in (*_ROUTES, *_POLICIES, *_NAMED_BY_SERVICE):
-        with suppress(InjectError):  # They are only read, so one that cannot be parsed rejects nothing.
-            found += Stream(text, (kind,)).objects()
-    return found
+    kinds = (*_ROUTES, *_POLICIES, *_NAMED_BY_SERVICE)
+    return sorted(stream.others(kinds), key=lambda each: kinds.index(each["kind"]))
 
 
 def mark_services(owner: Body, objects: Sequence[Body], routing: Sequence[Body]) -> Iterator[str]:

@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 import yaml
 
-from agentscaler.files.yaml_files import documents, dumped, objects_in, syntax_error
+from agentscaler.files.limits import Budget, LimitError
+from agentscaler.files.yaml_files import documents, dumped, objects_in, single_kind, split, syntax_error
 
 Body = dict[str, Any]
 
-_MARKER: Final = re.compile(r"(?<![^\r\n])(?=(?:---|\.\.\.)(?:\s|\Z))")
-"""The start of a line that begins or ends a document. YAML allows these lines nowhere else, not even in a string."""
 _HEAD: Final = re.compile(r"(?:(?:---|\.\.\.)?[ \t]*(?:#[^\r\n]*)?(?:\r\n?|\n))*")
 """The marker and the comments above an object, such as the `# Source:` line of Helm."""
 
@@ -27,11 +27,14 @@ class InjectError(ValueError):
 @dataclass(frozen=True, slots=True)
 class _Document:
     text: str
+    lines_before: int
+    kind: str | None
+    """None if only parsing can show it."""
     original: list[Any]
     values: list[Any]
     """An editable copy of `original`. Only concatenated JSON has more than one value."""
 
-    def written(self, removed: Sequence[Body]) -> str:
+    def written(self, removed: Collection[int]) -> str:
         values = _without(self.values, removed)
         if values == self.original:
             return self.text
@@ -51,25 +54,42 @@ class Stream:
 
     Args:
         text: The manifests.
-        kinds: The kinds of interest. A document that mentions none of them is not parsed, so it can never be rejected.
+        kinds: The kinds of interest. Other documents are not parsed, so they can never be rejected.
 
     Raises:
         InjectError: A document of interest is not valid YAML.
+        LimitError: The manifests exceed a limit.
     """
 
     def __init__(self, text: str, kinds: Collection[str]) -> None:
         self._kinds = kinds
         self._documents: list[_Document] = []
-        self._removed: list[Body] = []
-        self._without_replicas: list[Body] = []
-        of_interest = re.compile(rf"kind[\"']?\s*:\s*[\"']?(?:{'|'.join(kinds)})(?:List)?\b")
+        self._budget = Budget()
+        self._removed: set[int] = set()
+        """The `id` of each object, because two objects can be equal."""
+        self._without_replicas: set[int] = set()
         line = 0
-        for part in _MARKER.split(text):
-            values = _parse(part, line) if of_interest.search(part) else []
+        for part in split(text):
+            kind = single_kind(part)
             # A copy through JSON shares nothing, so an edit does not spread along YAML aliases.
-            as_json = json.dumps(values)
-            self._documents.append(_Document(part, json.loads(as_json), json.loads(as_json)))
+            as_json = _as_json(part, line, self._budget) if _may_hold(part, kind, kinds) else "[]"
+            self._documents.append(_Document(part, line, kind, json.loads(as_json), json.loads(as_json)))
             line += part.count("\n")
+
+    def others(self, kinds: Collection[str]) -> list[Body]:
+        """Return the objects of further kinds. They are only read, so one that cannot be parsed rejects nothing.
+
+        Raises:
+            LimitError: The manifests exceed a limit.
+        """
+        values: list[Any] = []
+        for each in self._documents:
+            if each.original:
+                values += each.original
+            elif _may_hold(each.text, each.kind, kinds):
+                with suppress(InjectError):
+                    values += json.loads(_as_json(each.text, each.lines_before, self._budget))
+        return [each for each in objects_in(values) if each["kind"] in kinds]
 
     def objects(self) -> list[Body]:
         """Return the objects of the kinds of interest, including list items. Edit them in place."""
@@ -77,20 +97,20 @@ class Stream:
 
     def remove(self, body: Body) -> None:
         """Leave one of `objects` out of the manifests."""
-        self._removed.append(body)
+        self._removed.add(id(body))
 
     def remove_replicas(self, workload: Body) -> None:
         """Remove `replicas` from one of `objects`. That counts as a change even if the field is absent."""
         workload["spec"].pop("replicas", None)
-        self._without_replicas.append(workload)
+        self._without_replicas.add(id(workload))
 
     def changes(self) -> Iterator[tuple[Body, Body | None]]:
         """Yield each edited object as it was and as it is. A removed object is None."""
         for document in self._documents:
             for before, after in zip(self._objects(document.original), self._objects(document.values), strict=True):
-                if _is_among(after, self._removed):
+                if id(after) in self._removed:
                     yield before, None
-                elif _is_among(after, self._without_replicas):
+                elif id(after) in self._without_replicas:
                     # With other values, the same chart may set the field. A stored patch must remove it then.
                     yield {**before, "spec": {"replicas": 1, **before["spec"]}}, after
                 elif before != after:
@@ -104,11 +124,14 @@ class Stream:
         return [each for each in objects_in(values) if each["kind"] in self._kinds]
 
 
-def _is_among(value: Any, bodies: Sequence[Body]) -> bool:
-    return any(value is each for each in bodies)
+def _may_hold(text: str, kind: str | None, kinds: Collection[str]) -> bool:
+    """Return whether a document can hold an object of these kinds. A CRD that only defines one of them cannot."""
+    if kind is not None:
+        return kind in kinds
+    return re.search(rf"kind[\"']?\s*:\s*[\"']?(?:{'|'.join(kinds)})(?:List)?\b", text) is not None
 
 
-def _without(values: list[Any], removed: Sequence[Body]) -> list[Any]:
+def _without(values: list[Any], removed: Collection[int]) -> list[Any]:
     """Return the values without the removed objects, which can also be items of a list."""
     kept: list[Any] = []
     for value in values:
@@ -116,20 +139,20 @@ def _without(values: list[Any], removed: Sequence[Body]) -> list[Any]:
             kept.append(_without(value, removed))
         elif isinstance(value, dict) and isinstance(value.get("items"), list):
             kept.append({**value, "items": _without(value["items"], removed)})
-        elif not _is_among(value, removed):
+        elif id(value) not in removed:
             kept.append(value)
     return kept
 
 
-def _parse(text: str, lines_before: int) -> list[Any]:
+def _as_json(text: str, lines_before: int, budget: Budget) -> str:
     try:
-        values = documents(text.removeprefix("..."))
-        json.dumps(values)
+        return json.dumps(documents(text.removeprefix("..."), budget))
     except yaml.YAMLError as error:
-        raise InjectError(f"the input is not valid YAML: {syntax_error(error, lines_before)}") from error
+        raise InjectError(f"the input is not valid YAML: {syntax_error(error, text, lines_before)}") from error
+    except LimitError as error:
+        raise LimitError(f"the document at line {lines_before + 1}: {error}") from error
     except (TypeError, ValueError) as error:
         raise InjectError(
             f"the document at line {lines_before + 1} has a value that Kubernetes does not support ({error}): "
-            "remove its YAML tag or recursive alias"
+            "remove its YAML tag"
         ) from error
-    return values

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -13,7 +12,16 @@ from agentscaler.api.crd import KIND
 from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
 from agentscaler.api.target import DEFAULT_KIND
-from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
+from agentscaler.files.manifest_objects import (
+    WORKLOADS,
+    Body,
+    at,
+    closest,
+    name_of,
+    namespace_of,
+    same_namespace,
+    title,
+)
 from agentscaler.kube.manifests.owned_objects import SETTINGS_VOLUME, WORKERS_KEY, equip, settings_name
 from agentscaler.kube.manifests.template_identity import stated_job_seconds
 from agentscaler.kube.read.live_state_parser import integer
@@ -34,8 +42,9 @@ from agentscaler.sidecar.shutdown import (
 from agentscaler_cli.inject import affinity, suitability
 from agentscaler_cli.inject.first_limit import open_gate, throttling_warning
 from agentscaler_cli.inject.gate_patch import unfollowed
+from agentscaler_cli.inject.index import Index
 from agentscaler_cli.inject.port_name import UnnamedPort, settle_name
-from agentscaler_cli.inject.ports import served_port, tcp_ports
+from agentscaler_cli.inject.ports import served_port, services_of, tcp_ports
 from agentscaler_cli.inject.replica_count import AUTOSCALERS, release_count
 from agentscaler_cli.inject.stream import InjectError, Stream
 from agentscaler_cli.inject.traffic import POLICY_KINDS, route_to_gate
@@ -55,6 +64,8 @@ _KINDS: Final = (
     *suitability.KINDS,
     suitability.CLAIM,
 )
+_NAMED: Final = (*WORKLOADS, "DaemonSet", "ConfigMap", suitability.CLAIM)
+_NAMING: Final = (*AUTOSCALERS, KIND, *suitability.KINDS)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,23 +88,26 @@ def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
 
     Raises:
         InjectError: A workload is missing, ambiguous or cannot have the gate, or its AgentDeployment is invalid.
+        LimitError: The manifests exceed a limit.
     """
     stream = Stream(text, _KINDS)
-    objects = stream.objects()
-    if "envFrom" in text:
-        with suppress(InjectError):  # ConfigMaps are only read, so one that cannot be parsed rejects nothing.
-            objects += Stream(text, ("ConfigMap",)).objects()
-    adopting = [*options.agent_deployments, *(each for each in objects if each["kind"] == KIND)]
-    routing = affinity.routing_objects(text)
+    objects = [*stream.objects(), *(stream.others(("ConfigMap",)) if "envFrom" in text else ())]
+    adopting = Index([*options.agent_deployments, *(each for each in objects if each["kind"] == KIND)], naming=(KIND,))
+    index = Index(objects, named=_NAMED, naming=_NAMING)
+    routing = Index(affinity.routing_objects(stream), naming=affinity.NAMING_KINDS)
     warnings: list[str] = []
-    for name in options.names or _adopted_names(adopting):
-        workload = _find(name, options, objects)
+    for name in options.names or _adopted_names(adopting.objects):
+        workload = _find(name, options, index)
         try:
-            record = _record(workload, adopting, options)
-            warnings += _inject(workload, record, objects, options)
-            autoscalers = [each for each in objects if each["kind"] in AUTOSCALERS and _refers_to(each, workload)]
+            record = _record(workload, adopting.naming([workload]), options)
+            owner = _template_owner(workload, index)
+            near = index.near(owner)
+            warnings += _inject(owner, record, near, options)
+            autoscalers = [
+                each for each in index.naming([workload]) if each["kind"] in AUTOSCALERS and _refers_to(each, workload)
+            ]
             warnings += release_count(stream, workload, autoscalers, record)
-            warnings += affinity.mark_services(_template_owner(workload, objects), objects, routing)
+            warnings += affinity.mark_services(owner, near, routing.naming(services_of(owner, near)))
         except GateError as error:
             raise InjectError(f"{title(workload)}: {error}") from error
         except (AttributeError, KeyError, TypeError) as error:  # manifests have no schema until they are applied
@@ -122,24 +136,24 @@ def _adopted_names(adopting: Sequence[Body]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _find(wanted: str, options: Options, objects: Sequence[Body]) -> Body:
+def _find(wanted: str, options: Options, index: Index) -> Body:
     namespace = options.namespace
     kind, _, name = wanted.rpartition("/")
     kinds = [each for each in WORKLOADS if not kind or kind.lower().removesuffix("s") == each.lower()]
     if not kinds:
         raise InjectError(f"{wanted}: the kind {kind} is not supported: use one of {', '.join(WORKLOADS)}")
-    workloads = [each for each in objects if each["kind"] in WORKLOADS]
-    found = [each for each in workloads if each["kind"] in kinds and name_of(each) == name]
+    found = [each for each in index.called(name) if each["kind"] in kinds and name_of(each) == name]
     found = [each for each in found if not namespace or namespace_of(each) in {"", namespace}]
     if len(found) > 1:
         raise InjectError(
             f"{wanted} matches {' and '.join(map(title, found))}: select one with KIND/NAME or --namespace"
         )
     if not found:
+        workloads = [title(each) for each in index.objects if each["kind"] in WORKLOADS]
         place = f" in namespace {namespace}" if namespace else ""
         choice = "pass --deployment with" if options.names else "pass an AgentDeployment whose scaleTargetRef names"
         remedy = (
-            f"{choice} one of these: {', '.join(map(title, workloads))}"
+            f"{choice} one of these: {closest(name, workloads)}"
             if workloads
             else "pipe rendered manifests into the command, such as the output of `helm template`"
         )
@@ -190,8 +204,7 @@ def _record(workload: Body, adopting: Sequence[Body], options: Options) -> Agent
     return record
 
 
-def _inject(workload: Body, record: AgentDeploymentRecord, objects: Sequence[Body], options: Options) -> Iterator[str]:
-    owner = _template_owner(workload, objects)
+def _inject(owner: Body, record: AgentDeploymentRecord, objects: Sequence[Body], options: Options) -> Iterator[str]:
     pod = at(owner, "spec", "template", "spec")
     if not at(pod, "containers"):
         raise InjectError(f"{title(owner)} has no spec.template.spec.containers: pass a complete manifest, not a patch")
@@ -213,13 +226,13 @@ def _inject(workload: Body, record: AgentDeploymentRecord, objects: Sequence[Bod
         yield f"{title(owner)}: {warning} The option --grace-seconds does that."
 
 
-def _template_owner(workload: Body, objects: Sequence[Body]) -> Body:
+def _template_owner(workload: Body, index: Index) -> Body:
     """Return the object with the pod template. A Rollout can take it from a Deployment."""
     reference = at(workload, "spec", "workloadRef")
     if reference is None:
         return workload
     try:
-        return _find(f"{reference['kind']}/{reference['name']}", Options(namespace=namespace_of(workload)), objects)
+        return _find(f"{reference['kind']}/{reference['name']}", Options(namespace=namespace_of(workload)), index)
     except InjectError:
         raise InjectError(
             f"{title(workload)} takes its pod template from {reference['kind']} {reference['name']}: add that "

@@ -1,1 +1,1 @@
-"""The files that users write: their encodings, YAML, and the objects in manifests."""
+"""The files that users write: their limits, their encodings, JSON and YAML, and the objects in manifests."""

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from difflib import get_close_matches
 from typing import Any, Final
 
 Body = dict[str, Any]
 
 WORKLOADS: Final = ("Deployment", "StatefulSet", "Rollout")
+MAX_LISTED: Final = 10
 
 
 def at(value: Any, *path: str) -> Any:
@@ -30,6 +32,14 @@ def namespace_of(body: Body) -> str:
 def title(body: Body) -> str:
     """Return the kind and name of an object, for a message."""
     return f"{body['kind']} {'/'.join(filter(None, (namespace_of(body), name_of(body))))}"
+
+
+def closest(wanted: str, names: Iterable[str]) -> str:
+    """List names for a message. Of many, list only those that are most like the wanted one."""
+    known = list(names)
+    if len(known) <= MAX_LISTED:
+        return ", ".join(known)
+    return f"{', '.join(get_close_matches(wanted, known, MAX_LISTED, cutoff=0))} and {len(known) - MAX_LISTED} more"
 
 
 def helm_release(body: Body) -> str | None:

@@ -1,4 +1,4 @@
-"""Reads user-written files, with or without a byte order mark, and reads and writes YAML the way kubectl parses it.
+"""Reads and writes YAML the way kubectl parses it, and within the limits on nesting and aliases.
 
 kubectl follows neither YAML 1.1 nor 1.2: `off` and `y` are booleans and `010` is eight, while `08:30` and `2026-01-31`
 are strings. PyYAML would turn the last two into a number and a date, and so validate a different object than the API
@@ -7,52 +7,90 @@ server.
 
 from __future__ import annotations
 
-import codecs
-import json
 import re
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Callable, Hashable, Iterable, Iterator
+from itertools import islice, pairwise
 from typing import Any, Final
 
 import yaml
 
-_MARKS: Final = {codecs.BOM_UTF8: "utf-8-sig", codecs.BOM_UTF16_LE: "utf-16", codecs.BOM_UTF16_BE: "utf-16"}
+from agentscaler.files import limits
+from agentscaler.files.json_files import json_values
+
 _TAG: Final = "tag:yaml.org,2002:"
 _TRUE: Final = ("true", "yes", "y", "on")
 _FALSE: Final = ("false", "no", "n", "off")
+_BEFORE_MARKER: Final = re.compile(r"[\r\n](?=(?:---|\.\.\.)(?:\s|\Z))")
+"""Precedes a line that begins or ends a document. YAML allows these lines nowhere else, not even in a string."""
+_KIND_LINE: Final = re.compile(r"\nkind:(?:[ \t]+([\"']?)(\w+)\1[ \t]*(?:[ \t]#.*|\r)?$)?", re.MULTILINE)
+_NO_BREAK: Final = "[\u00a0\u2007\u202f]"
+"""Text that was copied from a web page or a chat has these in place of spaces. YAML takes them for letters."""
+_PADDED: Final = re.compile(rf"{_NO_BREAK}|\S+{_NO_BREAK}+$")
+_JOINED: Final = re.compile(rf"(?:-|\S+:){_NO_BREAK}")
+_NO_BREAK_PROBLEM: Final = "the line has a no-break space: replace it with a space, or put the value in quotes"
+_TAB_PROBLEM: Final = "the line is indented with a tab: replace it with spaces"
 
 
-def decoded(content: bytes) -> str:
-    """Decode a file as UTF-8, or according to its byte order mark, which files from Windows often have.
-
-    Raises:
-        ValueError: The content is not valid in that encoding.
-    """
-    encoding = next((encoding for mark, encoding in _MARKS.items() if content.startswith(mark)), "utf-8")
-    try:
-        # Concatenated files also have marks in the middle.
-        return re.sub("^\ufeff", "", content.decode(encoding), flags=re.MULTILINE)
-    except UnicodeDecodeError as error:
-        line = content[: error.start].count(b"\n") + 1
-        raise ValueError(f"line {line} is not valid UTF-8; save the file as UTF-8") from error
-
-
-def documents(text: str) -> list[Any]:
+def documents(text: str, budget: limits.Budget | None = None) -> list[Any]:
     """Parse all documents of a YAML or JSON text into JSON values.
+
+    Args:
+        text: The documents.
+        budget: What the rest of the file has used, if the text is a part of one.
 
     Raises:
         yaml.YAMLError: The text is neither YAML nor JSON.
+        LimitError: The text exceeds a limit.
     """
+    budget = budget or limits.Budget()
     if text.lstrip().startswith("{"):
+        before = budget.values
         try:
-            return list(_json_values(text))
-        except ValueError:
-            pass  # It may be YAML in flow style.
-    try:
-        return list(yaml.load_all(text, Loader=_KubernetesLoader))
-    except yaml.scanner.ScannerError:
-        if "\t" not in text or not yaml.__with_libyaml__:
+            return list(json_values(text, budget, _number))
+        except limits.LimitError:
             raise
-    return list(yaml.load_all(text, Loader=_TabLoader))
+        except ValueError:  # It may be YAML in flow style.
+            budget.values = before
+    return list(_loaded(_KubernetesLoader, text, budget, _KubernetesLoader.get_all_data))
+
+
+def _loaded(kind: type[_TextLoader], text: str, budget: limits.Budget, read: Callable[[_TextLoader], Any]) -> Any:
+    """Parse with libyaml, which is quick. If it fails, try PyYAML's own parser, which also accepts `{key:}`."""
+    before, failure = (budget.values, budget.characters), None
+    if yaml.__with_libyaml__:
+        try:
+            return read(kind(text, budget, yaml.CSafeLoader(text)))
+        except (yaml.scanner.ScannerError, yaml.parser.ParserError) as error:
+            budget.values, budget.characters = before
+            failure = error
+    try:
+        return read(kind(text, budget))
+    except yaml.scanner.ScannerError as error:
+        # Like kubectl, libyaml accepts tabs before and after a value. PyYAML stops there, before the real error.
+        raise (failure if failure and "\t" in text else error) from None
+
+
+def split(text: str) -> list[str]:
+    """Cut a text before each line that begins or ends a document, without parsing it.
+
+    Raises:
+        LimitError: The text has too many documents.
+    """
+    starts = [each.end() for each in islice(_BEFORE_MARKER.finditer(text), limits.MAX_DOCUMENTS)]
+    if len(starts) == limits.MAX_DOCUMENTS:
+        raise limits.LimitError(f"the input exceeds the limit of {limits.MAX_DOCUMENTS:,} documents: pass fewer")
+    return [text[start:end] for start, end in pairwise([0, *starts, len(text)])]
+
+
+def stated_kinds(document: str) -> list[str]:
+    """Return the value of each unindented `kind`, without parsing. It is empty unless it is a simple word."""
+    return [kind for _, kind in _KIND_LINE.findall(f"\n{document}")]
+
+
+def single_kind(document: str) -> str | None:
+    """Return the kind of a document that evidently holds one object, and not a list."""
+    kinds = stated_kinds(document)
+    return kinds[0] if len(kinds) == 1 and kinds[0] and not kinds[0].endswith("List") else None
 
 
 def objects_in(values: Iterable[Any]) -> Iterator[dict[str, Any]]:
@@ -71,11 +109,27 @@ def objects_in(values: Iterable[Any]) -> Iterator[dict[str, Any]]:
             yield from objects_in(value["items"])
 
 
-def syntax_error(error: yaml.YAMLError, lines_before: int = 0) -> str:
-    """Describe a parser error in one line."""
+def syntax_error(error: yaml.YAMLError, text: str, lines_before: int = 0) -> str:
+    """Describe a parser error in one line, which names an invisible character if that is the likely cause."""
     mark = getattr(error, "problem_mark", None)
-    place = f"line {lines_before + mark.line + 1}: " if mark is not None else ""
-    return place + (getattr(error, "problem", None) or "it contains binary data")
+    if mark is None:
+        return "it contains binary data"
+    line, problem = invisible_cause(error, text) or (mark.line, getattr(error, "problem", ""))
+    return f"line {lines_before + line + 1}: {problem}"
+
+
+def invisible_cause(error: yaml.YAMLError, text: str) -> tuple[int, str] | None:
+    """Return the index of the line with a tab or a no-break space that explains an error, and a description."""
+    marks = (getattr(error, name, None) for name in ("problem_mark", "context_mark"))
+    # A key without a real space after its colon continues on the next line, where the parser then fails.
+    suspects = [index for mark in marks if mark is not None for index in (mark.line, mark.line - 1)]
+    lines = re.split(r"\r\n?|\n", text, maxsplit=max(suspects, default=0) + 1)
+    for index in (each for each in suspects if 0 <= each < len(lines)):
+        if index == suspects[0] and re.match(r"[ -]*\t", lines[index]):
+            return index, _TAB_PROBLEM
+        if re.search(rf"(?:^|[\s:,-]){_NO_BREAK}|{_NO_BREAK}$", lines[index]):
+            return index, _NO_BREAK_PROBLEM
+    return None
 
 
 def dumped(value: Any) -> str:
@@ -88,18 +142,9 @@ def texts(text: str) -> Any:
 
     Raises:
         yaml.YAMLError: The text is not YAML.
+        LimitError: The text exceeds a limit.
     """
-    return yaml.load(text, Loader=_TextLoader)  # noqa: S506  (a safe loader)
-
-
-def _json_values(text: str) -> Iterator[Any]:
-    """Parse concatenated JSON values, as `kubectl get -o json` and jq write them."""
-    decoder = json.JSONDecoder(parse_float=_number)
-    at = 0
-    while rest := text[at:].lstrip():
-        value, length = decoder.raw_decode(rest)
-        at = len(text) - len(rest) + length
-        yield value
+    return _loaded(_TextLoader, text, limits.Budget(), _TextLoader.get_single_data)
 
 
 def _number(text: str) -> float | int:
@@ -111,31 +156,78 @@ def _number(text: str) -> float | int:
 class _TextLoader(yaml.SafeLoader):
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  (PyYAML's way; it copies before it adds)
 
+    def __init__(self, text: str, budget: limits.Budget, parser: object = None) -> None:
+        super().__init__(text if parser is None else "")
+        if parser is not None:
+            vars(self).update({name: getattr(parser, name) for name in ("check_event", "peek_event", "get_event")})
+        self._budget = budget
+        self._depth = 0
+        self._deepest = 0
+        """The deepest level within the current node, including the levels that aliases add."""
+        self._sizes: dict[yaml.Node, tuple[int, int, int]] = {}
+        """The values, characters and levels of each complete node with an anchor."""
+
+    def get_all_data(self) -> list[Any]:
+        """Return the value of each document."""
+        values = []
+        while self.check_data():  # type: ignore[no-untyped-call]
+            values.append(self.get_data())  # type: ignore[no-untyped-call]
+        return values
+
+    def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
+        """Count each node against the limits, and each alias like the node that it repeats."""
+        event, budget = self.peek_event(), self._budget  # type: ignore[no-untyped-call]
+        if isinstance(event, yaml.AliasEvent):
+            return self._repeat(super().compose_node(parent, index), event)
+        # An anchor replaces an earlier one of the same name, as in the YAML specification and in kubectl.
+        self.anchors.pop(event.anchor, None)
+        values, characters, outer_deepest = budget.values, budget.characters, self._deepest
+        is_scalar = isinstance(event, yaml.ScalarEvent)
+        budget.spend(1, len(event.value) if is_scalar else 0)
+        if is_scalar and not event.style and not event.value.isascii():
+            _reject_no_break_space(event, index)
+        self._depth += not is_scalar
+        self._deepest = self._depth
+        if self._depth > limits.MAX_DEPTH:
+            raise limits.too_deep()
+        node = super().compose_node(parent, index)
+        self._depth -= not is_scalar
+        if event.anchor is not None and node is not None:
+            self._sizes[node] = (budget.values - values, budget.characters - characters, self._deepest - self._depth)
+        self._deepest = max(self._deepest, outer_deepest)
+        return node
+
+    def _repeat(self, node: yaml.Node | None, alias: Any) -> yaml.Node:
+        if node is None or node not in self._sizes:
+            raise yaml.composer.ComposerError(None, None, "remove this recursive alias", alias.start_mark)
+        values, characters, levels = self._sizes[node]
+        self._budget.spend(values, characters)
+        self._deepest = max(self._deepest, self._depth + levels)
+        if self._deepest > limits.MAX_DEPTH:
+            raise limits.too_deep()
+        return node
+
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Hashable, Any]:
         """Convert keys to strings, as JSON requires."""
         return {_key(key, node): value for key, value in super().construct_mapping(node, deep=deep).items()}
-
-
-class _KubernetesLoader(_TextLoader):
-    def compose_node(self, parent: yaml.Node | None, index: int) -> yaml.Node | None:
-        """Let an anchor replace an earlier one of the same name, as the YAML specification and kubectl do."""
-        if not self.check_event(yaml.AliasEvent):
-            self.anchors.pop(self.peek_event().anchor, None)  # type: ignore[no-untyped-call]
-        return super().compose_node(parent, index)
 
     def construct_object(self, node: yaml.Node, deep: bool = False) -> Any:
         """Report a value that does not fit its explicit tag as a syntax error."""
         try:
             return super().construct_object(node, deep=deep)
-        except (IndexError, ValueError) as error:
-            problem = f"{node.value!r} is not a valid !!{node.tag.rpartition(':')[2]}; remove the tag"
+        except (ArithmeticError, AttributeError, LookupError, TypeError, ValueError) as error:
+            problem = f"{node.value!r:.80} is not a valid !!{node.tag.rpartition(':')[2]}; remove the tag"
             raise yaml.constructor.ConstructorError(problem=problem, problem_mark=node.start_mark) from error
 
+
+class _KubernetesLoader(_TextLoader):
     def whole(self, node: yaml.ScalarNode) -> int:
         """Parse an integer. A leading zero means octal, and base 60 is not supported."""
         text = node.value.replace("_", "").lower()
         sign, digits = (-1, text[1:]) if text[0] == "-" else (1, text.lstrip("+"))
-        return sign * int(digits, 8 if re.fullmatch("0[0-7]+", digits) else 0)
+        value = sign * int(digits, 8 if re.fullmatch("0[0-7]+", digits) else 0)
+        str(value)  # fails for thousands of digits, which Python can parse in base 16 but not print
+        return value
 
     def fraction(self, node: yaml.ScalarNode) -> float | int:
         """Parse a float, including `.inf` and `.nan`, although JSON has neither."""
@@ -145,15 +237,6 @@ class _KubernetesLoader(_TextLoader):
     def truth(self, node: yaml.ScalarNode) -> bool:
         """Parse a boolean."""
         return node.value.lower() in _TRUE
-
-
-class _TabLoader(_KubernetesLoader):
-    """Parses with libyaml. Like kubectl, and unlike PyYAML's own parser, it accepts tabs before and after a value."""
-
-    def __init__(self, text: str) -> None:
-        super().__init__("")
-        parser = yaml.CSafeLoader(text)
-        vars(self).update({name: getattr(parser, name) for name in ("check_event", "peek_event", "get_event")})
 
 
 class _KubernetesDumper(yaml.SafeDumper):
@@ -167,6 +250,13 @@ class _KubernetesDumper(yaml.SafeDumper):
         if re.search("[\x85\u2028\u2029]", value) or any(pattern.match(value) for _, pattern in resolvers):
             return self.represent_scalar(_TAG + "str", value, '"')
         return self.represent_scalar(_TAG + "str", value, "|" if "\n" in value else None)
+
+
+def _reject_no_break_space(scalar: Any, key: Any) -> None:
+    """Refuse an unquoted scalar that has swallowed indentation, or the space after a colon or a dash."""
+    follows_key = isinstance(key, yaml.Node) and key.start_mark.line == scalar.start_mark.line
+    if _PADDED.match(scalar.value) or (not follows_key and _JOINED.match(scalar.value)):
+        raise yaml.composer.ComposerError(None, None, _NO_BREAK_PROBLEM, scalar.start_mark)
 
 
 def _key(key: Hashable, node: yaml.MappingNode) -> str:

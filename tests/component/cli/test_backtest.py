@@ -14,7 +14,6 @@ from typer.testing import CliRunner, Result
 
 from agentscaler_cli.commands import app
 from agentscaler_cli.common import archive
-from agentscaler_cli.subcommands.simulation import backtest_run
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, STEP_SECONDS, StagedSeries
@@ -166,7 +165,7 @@ def test_long_history_is_read_in_several_queries(
 def test_too_many_requests_are_refused_with_a_remedy(
     cluster: ControlPlane, server: Prometheus, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backtest_run, "MAX_REQUESTS", 5000)
+    monkeypatch.setattr("agentscaler.files.limits.MAX_REQUESTS", 5000)
     result = backtest(cluster, server.url, "--since", "3h")
     assert result.exit_code == 2
     assert "--since that is 2.2 times shorter" in result.stderr

@@ -15,6 +15,7 @@ from typer.testing import CliRunner, Result
 from agentscaler.stored.decision_records import Records, to_json
 from agentscaler.telemetry.logs import JsonFormatter
 from agentscaler_cli.commands import app
+from agentscaler_cli.subcommands.inspection.replay import parse
 from tests.support import DATA
 from tests.support.cli.records import record
 from tests.support.core.worlds import START
@@ -125,3 +126,17 @@ def test_record_of_an_older_version_is_marked() -> None:
     (report,) = json.loads(invoke(stored, "-o", "json").stdout)
     assert report["sameVersion"] is False
     assert {each["path"].split(".")[1] for each in report["differences"]} <= {"settings", "recommended", "reason"}
+
+
+def test_a_log_is_replayed_as_it_arrives() -> None:
+    def lines():
+        yield json.dumps({"record": to_json(record())})
+        raise AssertionError("read ahead")
+
+    assert next(parse(lines(), "a log"))["name"] == "one"
+
+
+def test_a_log_that_jq_has_indented_is_read() -> None:
+    result = invoke(json.dumps({"record": to_json(record())}, indent=2) * 2, "-o", "json")
+    assert result.stdout == json.dumps(json.loads(result.stdout), indent=2) + "\n"
+    assert len(json.loads(result.stdout)) == 2

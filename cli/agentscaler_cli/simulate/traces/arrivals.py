@@ -44,7 +44,7 @@ def gamma(rates_per_second: Floats, cvs: Floats, step_seconds: float, rng: np.ra
         if position >= amount:
             position -= amount
             continue
-        shape = 1.0 / (cv * cv) if cv > 0.0 else 0.0
+        shape = 1.0 / (cv * cv) if cv * cv > 1e-300 else 0.0
         chunk = int((amount - position) + 6.0 * cv * np.sqrt(amount + 1.0)) + 16
         last, inside = position, [np.array([position])]
         while last < amount:

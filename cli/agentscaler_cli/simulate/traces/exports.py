@@ -8,21 +8,40 @@ from typing import Any
 
 import numpy as np
 
+from agentscaler.files.json_files import json_value
+from agentscaler.files.limits import LimitError
 from agentscaler_cli.simulate.traces.numbers import numbers
 from agentscaler_cli.simulate.traces.recording import Rates, Recording, Trace
-from agentscaler_cli.simulate.traces.table import Table, TraceError, column_key
-from agentscaler_cli.simulate.traces.times import read_times
+from agentscaler_cli.simulate.traces.table import Export, Table, TraceError, column_key
+from agentscaler_cli.simulate.traces.times import MAX_SECONDS, read_times
 
+K6 = Export(
+    known_by=frozenset({"metric_name", "timestamp", "metric_value"}),
+    key="metric_name",
+    value="http_req_duration",
+    used=("timestamp", "metric_value"),
+)
+"""The output of `k6 run --out csv`."""
+LOCUST = Export(
+    known_by=frozenset({"timestamp", "user_count", "name", "requests_per_s"}),
+    key="name",
+    value="Aggregated",
+    used=("timestamp", "requests_per_s"),
+)
+"""Locust's `*_stats_history.csv`."""
 _RANGE_QUERY = "export the response of a Prometheus range query (/api/v1/query_range), or a CSV file"
 
 
 def prometheus_table(file: str, text: str) -> Table:
     """Convert the JSON response of a range query into a table with one column per series."""
     try:
-        series = [_series(each) for each in json.loads(text)["data"]["result"]]
+        response = json_value(text)
+        series = [_series(each) for each in response["data"]["result"]]
+    except LimitError:
+        raise
     except json.JSONDecodeError as error:
         raise TraceError(file, error.lineno, f"the file is not one JSON document ({error.msg})", _RANGE_QUERY) from None
-    except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+    except (AttributeError, KeyError, OverflowError, TypeError, ValueError):
         raise TraceError(file, None, "the JSON is not the result of a range query", _RANGE_QUERY) from None
     if len(series) > 1:
         raise TraceError(file, None, f"the query returned {len(series)} series", "wrap it in sum() and export it again")
@@ -38,16 +57,10 @@ def _series(result: dict[str, Any]) -> tuple[str, list[tuple[float, str]]]:
     return str(result["metric"].get("__name__", "value")), [(float(at), str(value)) for at, value in result["values"]]
 
 
-def is_k6(table: Table) -> bool:
-    """Return whether the table is the output of `k6 run --out csv`."""
-    return {"metric_name", "timestamp", "metric_value"} <= table.columns.keys()
-
-
 def k6_recording(name: str, table: Table) -> Recording:
     """Read one request from each `http_req_duration` row, which k6 writes when the response has arrived."""
-    rows = table.where("metric_name", "http_req_duration")
-    durations = numbers(rows, "metric_value") / 1000
-    began = read_times(rows, ordered=False).seconds - durations
+    durations = numbers(table, "metric_value", maximum=1000 * MAX_SECONDS) / 1000
+    began = read_times(table, ordered=False).seconds - durations
     order = np.argsort(began, kind="stable")
     arrivals = began[order] - began.min()
     trace = Trace(name, arrivals, floor(arrivals[-1]) + 1.0, service_seconds=durations[order])
@@ -55,15 +68,9 @@ def k6_recording(name: str, table: Table) -> Recording:
     return Recording(table.file, (name,), requests=trace, reading=reading)
 
 
-def is_locust(table: Table) -> bool:
-    """Return whether the table is Locust's `*_stats_history.csv`."""
-    return {"timestamp", "user_count", "name", "requests_per_s"} <= table.columns.keys()
-
-
 def locust_recording(name: str, table: Table) -> Recording:
     """Read the total request rate. Locust writes it about once per second, so it is resampled to whole seconds."""
-    rows = table.where("name", "Aggregated")
-    seconds = read_times(rows).seconds
-    rates = np.interp(np.arange(floor(seconds[-1]) + 1), seconds, numbers(rows, "requests_per_s"))
+    seconds = read_times(table).seconds
+    rates = np.interp(np.arange(floor(seconds[-1]) + 1), seconds, numbers(table, "requests_per_s"))
     reading = "Locust statistics history. Requests/s of the Aggregated rows is the rate."
     return Recording(table.file, (name,), (Rates("Requests/s", 1.0, rates, counted=False),), reading=reading)

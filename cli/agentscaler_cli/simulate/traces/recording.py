@@ -9,10 +9,10 @@ from math import isfinite
 import numpy as np
 from numpy.typing import NDArray
 
+from agentscaler.files import limits
 from agentscaler_cli.simulate.traces import arrivals
 from agentscaler_cli.simulate.traces.table import Floats, TraceError
 
-MAX_REQUESTS = 50_000_000
 SESSION_DAY_SECONDS = 86_400.0  # Sessions without a common clock start at random times within this period.
 
 Ints = NDArray[np.int64]
@@ -206,9 +206,10 @@ class Recording:
         return trace.take(np.argsort(trace.arrivals_seconds, kind="stable"))
 
     def _not_too_many(self, requests: float) -> None:
-        if requests > MAX_REQUESTS:
-            problem = f"{requests:.3g} requests exceed the limit of {MAX_REQUESTS:,}"
-            raise TraceError(self.file, None, problem, f"multiply --scale by {MAX_REQUESTS / requests:.2g} or less")
+        if requests > limits.MAX_REQUESTS:
+            problem = f"{requests:.3g} requests exceed the limit of {limits.MAX_REQUESTS:,}"
+            remedy = f"multiply --scale by {limits.MAX_REQUESTS / requests:.2g} or less"
+            raise TraceError(self.file, None, problem, remedy)
 
 
 def _start_sessions(trace: Trace, rng: np.random.Generator) -> Trace:

@@ -2,26 +2,30 @@
 
 from __future__ import annotations
 
-import codecs
 import csv
-import gzip
-import io
 import re
-import zlib
-from collections.abc import Sequence
-from dataclasses import dataclass, field, replace
+from array import array
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from itertools import chain, pairwise
 from pathlib import Path
 
 import numpy as np
 from numpy.typing import NDArray
 
 from agentscaler.core.model.wording import counted
+from agentscaler.files import limits
+from agentscaler.files.text_files import read_lines
 
 Floats = NDArray[np.float64]
 
 TIME = "t_seconds"
+TIME_NAMES = re.compile(r"(t|ts|time|timestamp|time_stamp|datetime|date_time|date)(_(s|sec|seconds|ms|milliseconds))?")
+MAX_TITLE_ROWS = 30
+MAX_LISTED_COLUMNS = 30
 SEPARATORS = ",;\t|"
-_SEPARATOR_LINE = re.compile(r'"?sep=(.)"?\n')
+_SEPARATOR_LINE = re.compile(r'"?sep=([^"])"?\n')
 """The first line of a CSV file that was exported for Excel."""
 
 
@@ -50,18 +54,33 @@ def column_key(name: str) -> str:
 
 
 @dataclass(frozen=True, slots=True)
+class Export:
+    """The CSV format of a tool, of which only some rows and columns are used. The reader keeps no others."""
+
+    known_by: frozenset[str]
+    """The columns that identify the format."""
+    key: str
+    value: str
+    """The rows that are used have this value in the column `key`."""
+    used: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
 class Table:
     """The cells of a trace file, by `column_key`."""
 
     file: str
     columns: dict[str, list[str]]
-    lines: list[int] | None = None
+    lines: Sequence[int] | None = None
     """The line of each row; None if the file has no lines, as with JSON."""
     labels: dict[str, str] = field(default_factory=dict)
     """The column names as the file spells them."""
     header_line: int | None = None
     decimal_mark: str | None = None
     """As the user gave it. None: detect it in each column."""
+    export: Export | None = None
+    has_title: bool = False
+    """Whether rows above the header were skipped."""
 
     def label(self, key: str) -> str:
         """Return the name of a column as the file spells it."""
@@ -69,7 +88,9 @@ class Table:
 
     def listed(self, keys: Sequence[str] | None = None) -> str:
         """List these columns, or all of them, for a message."""
-        return ", ".join(map(self.label, self.columns if keys is None else keys))
+        names = [self.label(key) for key in (self.columns if keys is None else keys)]
+        shown = names[:MAX_LISTED_COLUMNS]
+        return ", ".join(shown) + (f" and {len(names) - len(shown)} more" if len(shown) < len(names) else "")
 
     def text(self, key: str) -> list[str]:
         """Return the cells of a column. Raise TraceError if it is missing."""
@@ -85,71 +106,121 @@ class Table:
         """Create an error about the columns."""
         return TraceError(self.file, self.header_line, problem, remedy)
 
-    def where(self, key: str, value: str) -> Table:
-        """Select the rows that have this value in a column. Raise TraceError if there are none."""
-        kept = [index for index, cell in enumerate(self.text(key)) if cell == value]
-        if not kept:
-            raise TraceError(
-                self.file, None, f"no row has {value} in column {self.label(key)}", "export those rows too"
-            )
-        return replace(
-            self,
-            columns={name: [cells[index] for index in kept] for name, cells in self.columns.items()},
-            lines=self.lines and [self.lines[index] for index in kept],
-        )
 
-
-def read_text(path: Path) -> str:
-    """Read a plain or gzipped file in UTF-8 or UTF-16, with any line endings. Raise TraceError if that fails."""
-    file = str(path)
+@contextmanager
+def lines_of(path: Path) -> Iterator[Iterator[str]]:
+    """Provide the lines of a file, and turn a failure to read them into a TraceError."""
     try:
-        raw = path.read_bytes()
-        if raw[:2] == b"\x1f\x8b":
-            raw = gzip.decompress(raw)
-        text = raw.decode(_encoding(raw))
-    except (gzip.BadGzipFile, EOFError, zlib.error) as error:
-        raise TraceError(file, None, f"the gzip file is truncated or damaged ({error})", "download it again") from None
+        yield read_lines(path)
     except OSError as error:
-        raise TraceError(file, None, f"the file cannot be read ({error.strerror or error})", "check the path") from None
-    except UnicodeDecodeError:
-        raise TraceError(file, None, "the file is not UTF-8 or UTF-16 text", "save it as CSV in UTF-8") from None
-    return text.replace("\r\n", "\n").replace("\r", "\n")
+        problem = f"the file cannot be read ({error.strerror or error})"
+        raise TraceError(str(path), None, problem, "check the path") from None
+    except ValueError as error:
+        problem, _, remedy = str(error).rpartition(": ")
+        raise TraceError(str(path), None, problem, remedy) from None
 
 
-def _encoding(raw: bytes) -> str:
-    if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return "utf-16"
-    # Without a byte order mark, UTF-16 shows in the zero byte of the first character.
-    return {0: "utf-16-be", 1: "utf-16-le"}.get(raw[:2].find(0), "utf-8-sig")
-
-
-def parse_table(file: str, text: str) -> Table:
-    """Parse CSV text with a header, and skip empty rows. Raise TraceError if a row does not fit the header."""
-    if declared := _SEPARATOR_LINE.match(text):
-        separator, text = declared[1], "\n" + text[declared.end() :]
-    else:
-        unquoted = re.sub(r'"[^"]*"', "", text.lstrip().partition("\n")[0])
-        separator = max(SEPARATORS, key=unquoted.count)
-    reader = csv.reader(io.StringIO(text), delimiter=separator, skipinitialspace=True)
-    try:
-        rows = [(reader.line_num, row) for row in reader if any(map(str.strip, row))]
-    except csv.Error as error:
-        raise TraceError(file, reader.line_num, f"the file is not valid CSV ({error})", "save it as CSV") from None
-    if not rows:
-        raise TraceError(file, None, "the file is empty", f"pass a CSV file with a header and a column {TIME}")
-    (header_line, header), body = rows[0], rows[1:]
-    for line, row in body:
+def parse_table(file: str, lines: Iterator[str], exports: Iterable[Export] = ()) -> Table:
+    """Parse CSV lines, without empty rows and titles. Raise TraceError if a row does not fit the header."""
+    head, declared = _head(file, lines)
+    start = _header_index(head, declared)
+    header_line, text = head[start]
+    rows = _rows(file, chain(head[start:], enumerate(lines, head[-1][0] + 1)), declared or _separator(text))
+    header = next(rows, (0, []))[1]
+    places = _places(file, header_line, header)
+    export = next((each for each in exports if each.known_by <= places.keys()), None)
+    columns: dict[str, list[str]] = {key: [] for key in (places if export is None else export.used)}
+    kept = [(places[key], cells) for key, cells in columns.items()]
+    numbers, characters = array("q"), 0
+    for line, row in rows:
         if len(row) != len(header):
             problem = f"the header has {counted(len(header), 'column')}, but this row has {len(row)}"
-            raise TraceError(file, line, problem, "complete the row or remove it, and quote cells that contain commas")
-    if not body:
+            remedy = f"complete the row, quote cells that contain commas, or remove row {header_line} if it is a title"
+            raise TraceError(file, line, problem, remedy)
+        if export is None or row[places[export.key]] == export.value:
+            numbers.append(line)
+            for place, cells in kept:
+                cells.append(row[place])
+                characters += len(row[place])
+            if len(numbers) * (len(kept) or 1) > limits.MAX_CELLS or characters > limits.MAX_CELL_CHARACTERS:
+                limit = f"{limits.MAX_CELLS:,} cells or {limits.MAX_CELL_CHARACTERS / limits.MEBIBYTE:g} MiB"
+                remedy = "remove unused columns, shorten the file, or write it as rates"
+                raise TraceError(file, line, f"the table exceeds the limit of {limit}", remedy)
+    labels = {key: header[place].strip() for key, place in places.items()}
+    if not numbers and export is not None:
+        raise TraceError(
+            file, None, f"no row has {export.value} in column {labels[export.key]}", "export those rows too"
+        )
+    if not numbers:
         raise TraceError(file, None, "the file has no rows, so zero requests", "add at least one row below the header")
-    columns: dict[str, list[str]] = {}
-    labels: dict[str, str] = {}
-    for name, cells in zip(header, zip(*(row for _, row in body), strict=True), strict=True):
-        if not (key := column_key(name)):
-            continue  # An unnamed column is a row index, or the result of a trailing separator.
-        if key in columns:
-            raise TraceError(file, header_line, f"column {name!r} appears twice in the header", "rename one of them")
-        columns[key], labels[key] = list(cells), name.strip()
-    return Table(file, columns, [line for line, _ in body], labels, header_line)
+    return Table(file, columns, numbers, labels, header_line, export=export, has_title=start > 0)
+
+
+def _head(file: str, lines: Iterator[str]) -> tuple[list[tuple[int, str]], str | None]:
+    """Read the numbered lines among which the header is, and the separator if the file declares one."""
+    head: list[tuple[int, str]] = []
+    declared = None
+    for number, line in enumerate(lines, 1):
+        if len(line) > limits.MAX_ROW_CHARACTERS:
+            raise _long_row(file, number)
+        if number == 1 and (match := _SEPARATOR_LINE.match(line)):
+            declared = match[1]
+        elif re.search(rf'[^\s"{SEPARATORS}]', line):
+            head.append((number, line))
+        if len(head) > MAX_TITLE_ROWS + 1:
+            break
+    if not head:
+        raise TraceError(file, None, "the file is empty", f"pass a CSV file with a header and a column {TIME}")
+    return head, declared
+
+
+def _header_index(head: Sequence[tuple[int, str]], declared: str | None) -> int:
+    """Find the header: the first row that names a time column, below which a number or a date follows."""
+    naming = []
+    for index, (line, below) in enumerate(pairwise([*(text for _, text in head), ""])):
+        separator = declared or _separator(line)
+        names, cells = ([each.strip().strip('"') for each in text.split(separator)] for text in (line, below))
+        times = [place for place, name in enumerate(names) if TIME_NAMES.fullmatch(column_key(name))]
+        if len(names) == len(cells) and any(cells[place][:1].isdigit() for place in times):
+            return index
+        naming += [index] if times else []
+    return naming[0] if naming else 0
+
+
+def _separator(line: str) -> str:
+    return max(SEPARATORS, key=re.sub(r'"[^"]*"', "", line).count)
+
+
+def _rows(file: str, lines: Iterable[tuple[int, str]], separator: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield each row that is not empty, with the number of its last line."""
+    number = length = 0
+
+    def texts() -> Iterator[str]:
+        nonlocal number, length
+        for number, line in lines:
+            length += len(line)
+            if length > limits.MAX_ROW_CHARACTERS:
+                raise _long_row(file, number)
+            yield line
+
+    try:
+        for row in csv.reader(texts(), delimiter=separator, skipinitialspace=True):
+            length = 0
+            if any(map(str.strip, row)):
+                yield number, row
+    except csv.Error as error:
+        raise TraceError(file, number, f"the file is not valid CSV ({error})", "save it as CSV") from None
+
+
+def _long_row(file: str, line: int) -> TraceError:
+    problem = f"the row is longer than the limit of {limits.MAX_ROW_CHARACTERS:,} characters"
+    return TraceError(file, line, problem, "save the file as CSV, and check its quotes")
+
+
+def _places(file: str, line: int, header: Sequence[str]) -> dict[str, int]:
+    """Return the index of each column. An unnamed one is a row index, or the result of a trailing separator."""
+    places: dict[str, int] = {}
+    for place, name in enumerate(header):
+        if (key := column_key(name)) and places.setdefault(key, place) != place:
+            raise TraceError(file, line, f"column {name!r} appears twice in the header", "rename one of them")
+    return places

@@ -4,21 +4,27 @@ from __future__ import annotations
 
 import re
 from dataclasses import dataclass
-from datetime import UTC, datetime
 
+import iso8601
 import numpy as np
 
+from agentscaler.files.limits import MAX_TRACE_DAYS
 from agentscaler_cli.simulate.traces.numbers import numbers
-from agentscaler_cli.simulate.traces.table import TIME, Floats, Table, TraceError
+from agentscaler_cli.simulate.traces.table import TIME, TIME_NAMES, Floats, Table, TraceError
 
-MAX_SECONDS = 31 * 86_400.0
+MAX_SECONDS = MAX_TRACE_DAYS * 86_400.0
 MIN_GAP_SECONDS = 600.0
 GAP_RATIO = 30.0
 """A pause between requests is a gap in the recording if it is also this many times as long as any other pause."""
-_NAMES = re.compile(r"(t|ts|time|timestamp|time_stamp|datetime|date_time|date)(_(s|sec|seconds|ms|milliseconds))?")
 _DATE = re.compile(r"\s*\d+[-/.:]\d+[-/.:]\d+(\s|T|$)|\s*\d+:\d+")
 _MIN_EPOCH = 1e8
 """Times from this value up are Unix times: 1973 in seconds."""
+_SERIAL_DATES = (30_000, 80_000)
+"""A spreadsheet stores a date as the days since 1900. These are the years 1982 and 2119."""
+_SERIAL_SPAN = 366
+_SERIAL_REMEDY = (
+    "format the column as yyyy-mm-dd hh:mm:ss and export it again, or count seconds from the start of the file"
+)
 _EPOCH_UNITS = ((1e17, "nanoseconds", 1e9), (1e14, "microseconds", 1e6), (1e11, "milliseconds", 1e3), (0, "seconds", 1))
 
 
@@ -49,19 +55,24 @@ def read_times(table: Table, *, ordered: bool = True) -> Times:
         remedy = "shorten the file" + (
             "" if times.absolute else f", or rename {label} to t_ms if it holds milliseconds"
         )
-        raise TraceError(table.file, None, f"the times span {span / 86_400:.0f} days, more than 31", remedy)
+        raise TraceError(
+            table.file, None, f"the times span {span / 86_400:.0f} days, more than {MAX_TRACE_DAYS}", remedy
+        )
     return times
 
 
 def _time_key(table: Table) -> str:
     if TIME in table.columns:
         return TIME
-    found = [key for key in table.columns if _NAMES.fullmatch(key)]
+    found = [key for key in table.columns if TIME_NAMES.fullmatch(key)]
     if len(found) > 1:
         problem = f"several columns could hold the time: {table.listed(found)}"
         raise table.in_header(problem, f"keep only one of them, or rename the right one to {TIME}")
     if not found:
-        remedy = f"add a column {TIME} with the seconds since the start, or a column time with timestamps"
+        remedy = (
+            f"add a column {TIME} with the seconds since the start, or a column time with timestamps, and remove any "
+            "title above the header"
+        )
         raise table.in_header(f"none of the columns holds the time: {table.listed()}", remedy)
     return found[0]
 
@@ -71,6 +82,10 @@ def _numeric(table: Table, key: str) -> Times:
     if (first := float(values.min())) >= _MIN_EPOCH:
         unit, divisor = next((unit, divisor) for bound, unit, divisor in _EPOCH_UNITS if first > bound)
         return Times(key, (values - first) / divisor, f"Unix time in {unit}", absolute=True)
+    is_serial = _SERIAL_DATES[0] <= first <= _SERIAL_DATES[1] and np.ptp(values) <= _SERIAL_SPAN
+    if is_serial and (np.any(values % 1.0) or not key.endswith(("_s", "_sec", "seconds", "_ms"))):
+        problem = f"{table.label(key)} is {table.text(key)[0]}, which looks like a spreadsheet's serial date"
+        raise table.at(0, problem, _SERIAL_REMEDY)
     if key.endswith(("_ms", "_milliseconds")):
         return Times(key, values / 1000, "milliseconds since the start", absolute=False)
     return Times(key, values, "seconds since the start", absolute=False)
@@ -80,11 +95,10 @@ def _dates(table: Table, key: str) -> Times:
     values = np.empty(len(cells := table.text(key)))
     for index, cell in enumerate(cells):
         try:
-            at = datetime.fromisoformat(cell.strip())
-        except ValueError:
+            values[index] = iso8601.parse_date(cell.strip()).timestamp()
+        except iso8601.ParseError:
             remedy = "use ISO 8601 times such as 2026-01-31 12:00:00, Unix times, or seconds since the start"
             raise table.at(index, f"{table.label(key)} is {cell!r}, which is not a known time format", remedy) from None
-        values[index] = (at if at.tzinfo else at.replace(tzinfo=UTC)).timestamp()
     return Times(key, values - values.min(), "dates and times", absolute=True)
 
 
@@ -97,6 +111,9 @@ def even_step(table: Table, times: Times) -> float:
     if len(bad := np.flatnonzero(steps <= 0.0)):
         at = int(bad[0]) + 1
         raise table.at(at, f"time {table.text(times.key)[at]} appears twice", "keep one row for each time")
+    if not times.absolute and times.seconds[-1] < 1.0:
+        problem = f"{table.label(times.key)} stays below 1, so it looks like a spreadsheet's serial time of day"
+        raise TraceError(table.file, None, problem, _SERIAL_REMEDY)
     if len(bad := np.flatnonzero(np.abs(steps - step) > 0.01 * step)):
         at = int(bad[0]) + 1
         if steps[at - 1] > step:
@@ -111,6 +128,9 @@ def even_step(table: Table, times: Times) -> float:
 
 def reject_gap(table: Table, seconds: Floats) -> None:
     """Raise TraceError if one pause between requests is so long that the recording was probably interrupted."""
+    if seconds[-1] > MAX_SECONDS:
+        problem = f"this request is {seconds[-1] / 86_400:.0f} days after the start, more than {MAX_TRACE_DAYS}"
+        raise table.at(len(seconds) - 1, problem, "count time from the first request")
     pauses = np.diff(seconds, prepend=0.0)
     if len(pauses) < 3:
         return

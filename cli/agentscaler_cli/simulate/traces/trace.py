@@ -5,12 +5,16 @@ A file holds rates or counts in equal time steps, or one row per request, or ses
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from dataclasses import replace
+from itertools import chain, repeat
 from math import floor
 from pathlib import Path
 
 import numpy as np
 
+from agentscaler.files import limits
+from agentscaler.files.text_files import joined
 from agentscaler_cli.simulate.traces import exports
 from agentscaler_cli.simulate.traces.columns import (
     DURATIONS,
@@ -23,8 +27,8 @@ from agentscaler_cli.simulate.traces.columns import (
 )
 from agentscaler_cli.simulate.traces.numbers import numbers, rate_unit
 from agentscaler_cli.simulate.traces.recording import SESSION_DAY_SECONDS, Blocks, Ints, Rates, Recording, Trace
-from agentscaler_cli.simulate.traces.table import TIME, Floats, Table, TraceError, parse_table, read_text
-from agentscaler_cli.simulate.traces.times import Times, even_step, read_times, reject_gap
+from agentscaler_cli.simulate.traces.table import TIME, Floats, Table, TraceError, lines_of, parse_table
+from agentscaler_cli.simulate.traces.times import MAX_SECONDS, Times, even_step, read_times, reject_gap
 
 __all__ = ["NO_HINTS", "Hints", "Rates", "Recording", "Trace", "TraceError", "agent_call_seconds", "load", "read"]
 
@@ -34,6 +38,7 @@ JITTER_SECONDS = 3.0
 _CV = "rate_weighted_cv"
 _PERIODS = {Values.PER_SECOND: 1.0, Values.PER_MINUTE: 60.0, Values.PER_HOUR: 3600.0}
 _TOKENS = {"input_tokens", "output_tokens"}
+_MAX_TOKENS = 1e8
 _OF_REQUESTS = ("input_tokens", "prefix_tokens", "output_tokens", "session_instance", "block_ranges")
 
 
@@ -44,10 +49,13 @@ def load(path: str | Path, *, seed: int, scale: float = 1.0, column: str | None 
 
 def read(path: str | Path, hints: Hints = NO_HINTS) -> Recording:
     """Read a plain or gzipped file in any known format. Raises TraceError."""
-    file, text = str(Path(path)), read_text(Path(path))
+    file = str(Path(path))
     name = Path(path).name.removesuffix(".gz").removesuffix(".csv").removesuffix(".json")
-    table = exports.prometheus_table(file, text) if text.lstrip().startswith(("{", "[")) else parse_table(file, text)
+    with lines_of(Path(path)) as lines:
+        table = _table(file, lines)
     recording = _recording(name, replace(table, decimal_mark=hints.decimal_mark), hints)
+    if table.has_title:
+        recording = replace(recording, reading=f"The header is in row {table.header_line}. {recording.reading}")
     for rates in recording.rates:
         if rates.expected_requests <= 0.0:
             raise TraceError(file, None, f"column {rates.name} gives zero requests", "pass a file with load")
@@ -57,15 +65,24 @@ def read(path: str | Path, hints: Hints = NO_HINTS) -> Recording:
 def agent_call_seconds(folder: Path) -> Floats:
     """Return the measured durations of model calls in the trace collection, for traces that have only rates."""
     path = folder / "agent_calls.csv.gz"
-    table = parse_table(str(path), read_text(path))
+    with lines_of(path) as lines:
+        table = parse_table(str(path), lines)
     seconds: Floats = numbers(table, "api_s")[numbers(table, "api_imputed") == 0.0]
     return seconds
 
 
+def _table(file: str, lines: Iterator[str]) -> Table:
+    skipped, first = next(((index, line) for index, line in enumerate(lines) if line.strip()), (0, ""))
+    whole = chain(repeat("\n", skipped), [first], lines)
+    if first.lstrip().startswith(("{", "[")):
+        return exports.prometheus_table(file, joined(whole))
+    return parse_table(file, whole, (exports.K6, exports.LOCUST))
+
+
 def _recording(name: str, table: Table, hints: Hints) -> Recording:
     for matches, reader in (
-        (exports.is_k6(table), exports.k6_recording),
-        (exports.is_locust(table), exports.locust_recording),
+        (table.export is exports.K6, exports.k6_recording),
+        (table.export is exports.LOCUST, exports.locust_recording),
         (TIME not in table.columns and "sess" in table.columns, _sessions),
     ):
         if matches:
@@ -82,7 +99,7 @@ def _recording(name: str, table: Table, hints: Hints) -> Recording:
 def _series(name: str, table: Table, times: Times, columns: list[LoadColumn]) -> Recording:
     """Read a file with one row per time step."""
     step, duration = even_step(table, times), duration_column(table)
-    cvs = numbers(table, _CV) if _CV in table.columns else None
+    cvs = numbers(table, _CV, maximum=limits.MAX_CV) if _CV in table.columns else None
     durations = None if duration is None else _durations(table, duration)
     rates = tuple(replace(_rates(table, column, step, cvs), service_seconds=durations) for column in columns)
     sentences = [f"Rows are {step:g} s apart.", *(_meaning(table, column) for column in columns)]
@@ -114,7 +131,7 @@ def _requests(name: str, table: Table, times: Times, duration: LoadColumn | None
     reject_gap(table, times.seconds)
     sentences, used, service = ["Each row is one request."], list(_OF_REQUESTS), None
     if "llm_s" in table.columns:
-        service = numbers(table, "llm_s") + numbers(table, "tool_s")
+        service = _seconds(table, "llm_s") + _seconds(table, "tool_s")
         sentences.append("Its duration is llm_s plus tool_s.")
         used += ["llm_s", "tool_s"]
     elif duration is not None:
@@ -142,7 +159,12 @@ def _requests(name: str, table: Table, times: Times, duration: LoadColumn | None
 
 
 def _durations(table: Table, column: LoadColumn) -> Floats:
-    return numbers(table, column.key) * DURATIONS[column.values]
+    unit = DURATIONS[column.values]
+    return numbers(table, column.key, maximum=MAX_SECONDS / unit) * unit
+
+
+def _seconds(table: Table, key: str) -> Floats:
+    return numbers(table, key, maximum=MAX_SECONDS)
 
 
 def _meaning(table: Table, column: LoadColumn) -> str:
@@ -162,10 +184,10 @@ def _sessions(name: str, table: Table) -> Recording:
     session = _integers(table, "sess")
     assert session is not None
     if "t_rel" in table.columns:
-        begin, service = numbers(table, "t_rel"), numbers(table, "api_s")
+        begin, service = _seconds(table, "t_rel"), _seconds(table, "api_s")
     else:
-        service = numbers(table, "llm_s") + numbers(table, "tool_s")
-        begin = _since_start(session, numbers(table, "user_gap_s"), service)
+        service = _seconds(table, "llm_s") + _seconds(table, "tool_s")
+        begin = _since_start(session, _seconds(table, "user_gap_s"), service)
     trace = Trace(
         name,
         begin,
@@ -194,6 +216,7 @@ def _blocks(table: Table) -> Blocks:
     sizes: list[int] = []
     first: list[int] = []
     last: list[int] = []
+    blocks = 0
     for index, cell in enumerate(table.text("block_ranges")):
         ranges = cell.split()
         try:
@@ -201,15 +224,24 @@ def _blocks(table: Table) -> Blocks:
                 low, _, high = part.partition("-")
                 first.append(int(low))
                 last.append(int(high or low))
+                blocks += _range_size(first[-1], last[-1])
         except ValueError:
             raise table.at(index, f"block_ranges is {cell!r}", "write ids and ranges such as '0 14-27'") from None
+        if blocks > limits.MAX_BLOCKS:
+            raise table.at(index, f"block_ranges exceed the limit of {limits.MAX_BLOCKS:,} blocks", "shorten the file")
         sizes.append(len(ranges))
     offsets = np.concatenate([[0], np.cumsum(sizes)]).astype(np.int64)
     return Blocks(offsets, np.array(first, dtype=np.int64), np.array(last, dtype=np.int64))
 
 
+def _range_size(first: int, last: int) -> int:
+    if not first <= last < 2**62:
+        raise ValueError(last)
+    return last - first + 1
+
+
 def _optional(table: Table, name: str) -> Floats | None:
-    return numbers(table, name) if name in table.columns else None
+    return numbers(table, name, maximum=_MAX_TOKENS) if name in table.columns else None
 
 
 def _integers(table: Table, name: str) -> Ints | None:

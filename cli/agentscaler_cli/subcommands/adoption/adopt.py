@@ -9,16 +9,13 @@ from typing import Annotated
 import typer
 
 from agentscaler.kube.client.errors import KubeError
-from agentscaler_cli.adopt.convert import convert
+from agentscaler_cli.adopt.convert import KINDS, convert
 from agentscaler_cli.adopt.draft import AdoptError, Draft
 from agentscaler_cli.adopt.notes import plain_lines, printable
 from agentscaler_cli.common.cluster import CliError, Cluster, cli_error
 from agentscaler_cli.common.common_options import Kubeconfig, Namespace, fail
 from agentscaler_cli.common.history_options import ConfigFile
-from agentscaler_cli.common.live_autoscalers import convert_named
 from agentscaler_cli.common.manifest import read_objects
-from agentscaler_cli.common.trial_recording import recording_warning
-from agentscaler_cli.subcommands.adoption.find_input import add_input
 
 
 def adopt(
@@ -69,6 +66,11 @@ def adopt(
         drafts = _from_files(files, namespace) if files else []
         place, workload = _place_and_name(name, namespace) if name else ("", "")
         if name or finds_input:
+            # These imports would double the time of `adopt -f`, which needs none of them.
+            from agentscaler_cli.common.live_autoscalers import convert_named  # noqa: PLC0415
+            from agentscaler_cli.common.trial_recording import recording_warning  # noqa: PLC0415
+            from agentscaler_cli.subcommands.adoption.find_input import add_input  # noqa: PLC0415
+
             with Cluster(kubeconfig) as cluster:
                 drafts = drafts or convert_named(cluster, place or cluster.namespace, workload)
                 for draft in drafts if finds_input else ():
@@ -96,7 +98,7 @@ def _repeat_comments(drafts: list[Draft]) -> None:
 
 
 def _from_files(files: list[Path], namespace: str | None) -> list[Draft]:
-    objects = [each for file in files for each in read_objects(file)]
+    objects = [each for file in files for each in read_objects(file, KINDS)]
     for metadata in (each.get("metadata") for each in objects):
         if namespace and isinstance(metadata, dict) and not metadata.get("namespace"):
             metadata["namespace"] = namespace

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
 import sys
 from enum import StrEnum
 from pathlib import Path
@@ -11,7 +10,7 @@ from typing import Annotated, Any
 import typer
 
 from agentscaler.api.crd import KIND
-from agentscaler.files.yaml_files import decoded
+from agentscaler.files.text_files import MARK, read_text
 from agentscaler.sidecar.shutdown import GATE_GRACE_SECONDS
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.common_options import fail
@@ -89,33 +88,31 @@ def inject(
     try:
         adopting = [each for file in agent_deployment or () for each in _adopting(file)]
         options = workloads.Options(deployment or (), namespace, adopting, image, grace_seconds, unnamed_port)
-        content = _input()
-        stream, warnings = workloads.inject(decoded(content), options)
+        text = _input()
+        stream, warnings = workloads.inject(text.removeprefix(MARK), options)
+        mark = MARK if text.startswith(MARK) else ""
+        result = (component(stream) if output is Form.KUSTOMIZE else mark + stream.text()).encode()
     except CliError as error:
         fail(error)
-    except ValueError as error:  # an InjectError, or input that is not text
+    except (OSError, ValueError) as error:  # an InjectError, or input that is not text or exceeds a limit
         fail(CliError(str(error), exit_code=2))
     for warning in warnings:
         print(f"Warning: {warning}", file=sys.stderr)
-    if output is Form.KUSTOMIZE:
-        sys.stdout.buffer.write(component(stream).encode())
-    else:
-        mark = codecs.BOM_UTF8 if content.startswith(codecs.BOM_UTF8) else b""
-        sys.stdout.buffer.write(mark + stream.text().encode())
+    sys.stdout.buffer.write(result)
 
 
-def _input() -> bytes:
+def _input() -> str:
     if sys.stdin.isatty():
         raise CliError(
             "expected manifests on standard input, for example: helm template CHART | agentscaler inject "
             "--agent-deployment FILE",
             exit_code=2,
         )
-    return sys.stdin.buffer.read()
+    return read_text(None, keep_mark=True)
 
 
 def _adopting(file: Path) -> list[dict[str, Any]]:
-    found = [each for each in read_objects(file) if each["kind"] == KIND]
+    found = [each for each in read_objects(file, (KIND,)) if each["kind"] == KIND]
     if not found:
         raise CliError(f"{file} has no AgentDeployment: pass the file that contains it", exit_code=2)
     return found

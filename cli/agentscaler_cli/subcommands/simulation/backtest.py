@@ -69,3 +69,5 @@ def backtest(
         )
     except CliError as error:
         fail(error)
+    except MemoryError:
+        fail(CliError("The simulation has run out of memory. Use a shorter --since.", exit_code=2))

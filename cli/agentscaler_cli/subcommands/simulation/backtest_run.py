@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Final
 
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.wording import counted
+from agentscaler.files import limits
 from agentscaler.policy.resolve import resolve
 from agentscaler.signals.client.servers import Server
 from agentscaler_cli.common.archive import Archive, Period, period
@@ -42,9 +42,6 @@ from agentscaler_cli.subcommands.simulation.backtest_simulation import (
 from agentscaler_cli.subcommands.simulation.comparison_output import screen, table, write_report, write_rows
 from agentscaler_cli.subcommands.simulation.progress import bar
 from agentscaler_cli.subcommands.simulation.simulate_variant import routing_note
-
-MAX_REQUESTS: Final = 20_000_000
-"""Limit for one uninterrupted period. Each request takes about 150 bytes."""
 
 
 def run(
@@ -85,10 +82,10 @@ def run(
     spans = judged(history)
     if not spans:
         raise CliError(_no_history_message(history, when, of))
-    if (requests := max_requests(history, spans)) > MAX_REQUESTS:
+    if (requests := max_requests(history, spans)) > limits.MAX_REQUESTS:
         raise CliError(
             f"The history has {requests / 1e6:.0f} million consecutive requests, which is too many to simulate. Use a "
-            f"--since that is {requests / MAX_REQUESTS:.1f} times shorter.",
+            f"--since that is {requests / limits.MAX_REQUESTS:.1f} times shorter.",
             exit_code=2,
         )
     base = replace(base, scrape_seconds=float(where.interval_seconds))

@@ -8,6 +8,7 @@ from pathlib import Path
 import requests
 from requests.auth import AuthBase, HTTPBasicAuth
 
+from agentscaler.files.text_files import NotTextError, read_text
 from agentscaler.signals.client.errors import NotConfigured
 from agentscaler.signals.client.servers import Server
 
@@ -86,13 +87,14 @@ def _header(path: str) -> str:
 
 def _line(path: str) -> str:
     try:
-        text = Path(path).read_text(encoding="utf-8").rstrip("\r\n")
+        text = read_text(Path(path)).rstrip("\r\n")
     except OSError as error:
         remedy = "add the Secret or its key, or correct the path"
         raise NotConfigured(f"file {path} cannot be read ({error.strerror}); {remedy}") from error
-    except UnicodeDecodeError:
-        # The cause is dropped because it contains the file's content.
-        raise NotConfigured(f"file {path} is not UTF-8 text; it must contain the plain value") from None
+    except NotTextError as error:
+        raise NotConfigured(f"file {path} is not UTF-8 text; it must contain the plain value") from error
+    except ValueError as error:
+        raise NotConfigured(f"file {path}: {error}") from error
     if not text:
         raise NotConfigured(f"file {path} is empty; add the value to the Secret")
     return text

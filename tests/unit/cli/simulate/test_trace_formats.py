@@ -169,3 +169,28 @@ def test_any_table_is_read_or_refused_with_a_message(
         message = str(error)
     assert "load.csv" in message
     assert message.endswith(".")
+
+
+@pytest.mark.parametrize("title", ["Requests", "Load; all pods,,\n,,\n", "Time\nDate,2026-11-03\n", "# time in UTC"])
+def test_rows_above_the_header_are_skipped(tmp_path: Path, title: str) -> None:
+    found = recording(tmp_path, f"{title}\ntime,rps\n{dated('1', '2')}")
+    assert per_second(found) == [1, 2]
+    assert f"The header is in row {title.count(chr(10)) + 2}." in found.summary()
+
+
+@pytest.mark.parametrize(
+    ("name", "times"),
+    [
+        ("time", [46085 + minute / 1440 for minute in range(1440)]),
+        ("t_seconds", [46085.41666667, 46085.41736111]),
+        ("date", range(46085, 46092)),
+        ("time", [hour / 24 for hour in range(24)]),
+    ],
+)
+def test_serial_dates_of_a_spreadsheet_are_refused(tmp_path: Path, name: str, times: list[float]) -> None:
+    with pytest.raises(TraceError, match=r"spreadsheet's serial .*yyyy-mm-dd"):
+        recording(tmp_path, f"{name},rps\n" + "".join(f"{each},50\n" for each in times))
+
+
+def test_seconds_in_the_range_of_serial_dates_are_read(tmp_path: Path) -> None:
+    assert per_second(recording(tmp_path, "t_seconds,rps\n46080,1\n46140,2\n")) == [1, 2]

@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 import yaml
 
+from agentscaler.files.text_files import read_lines
 from agentscaler.files.yaml_files import documents
 from agentscaler.operator_settings import load
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.manifest import policy_of, read_manifest
-from agentscaler_cli.subcommands.inspection.replay import parse, read
+from agentscaler_cli.subcommands.inspection.replay import parse
 from tests.support.api.corpus import owned
 
 MANIFEST = """\
@@ -110,7 +111,7 @@ def test_records_that_powershell_saved_are_read(tmp_path: Path) -> None:
     record: dict[str, Any] = {"decision": {}, "observation": {}}
     file = tmp_path / "records.json"
     file.write_text(json.dumps({"records": [record]}) + "\r\n", encoding="utf-16")
-    assert parse(read(str(file)), str(file)) == [record]
+    assert list(parse(read_lines(file), str(file))) == [record]
 
 
 def test_text_in_the_operators_settings_stays_as_it_is_written(tmp_path: Path) -> None:
@@ -143,3 +144,26 @@ def test_an_anchor_can_be_defined_again() -> None:
 def test_a_value_that_does_not_fit_its_tag_is_a_syntax_error(value: str) -> None:
     with pytest.raises(yaml.YAMLError, match="remove the tag"):
         documents(f"a: {value}")
+
+
+@pytest.mark.parametrize(
+    ("clean", "untidy", "cause"),
+    [
+        ("  tuning:", "\ttuning:", "line 6: .*tab"),
+        ("    replicas", "  \treplicas", "line 7: .*tab"),
+        ("kind: ", "kind:\u00a0", "line 2: .*no-break space"),
+        ("  tuning:", "\u00a0\u00a0tuning:", "line 6: .*no-break space"),
+        ("{name: support", "{name:\u00a0support", "line 3: .*no-break space"),
+        ("{min: 2,", "{min: 2\u00a0,", "line 7: .*no-break space"),
+        ("    replicas: {min", "    replicas:\u00a0{min", "line 7: .*no-break space"),
+    ],
+)
+def test_an_invisible_character_is_named(tmp_path: Path, clean: str, untidy: str, cause: str) -> None:
+    (file := tmp_path / "agent.yaml").write_text(MANIFEST.replace(clean, untidy))
+    with pytest.raises(CliError, match=cause):
+        read_manifest(file)
+
+
+@pytest.mark.parametrize("value", ["Prix\u00a0net", "Note:\u00a0none", "'\u00a0quoted'"])
+def test_a_no_break_space_in_a_text_stays(value: str) -> None:
+    assert documents(f"a: {value}") == [{"a": value.strip("'")}]
