@@ -1,60 +1,126 @@
-"""The commands and their options. The package `subcommands` implements them."""
+"""The list of commands. The package `subcommands` implements them, and only the one that runs is imported."""
 
 from __future__ import annotations
 
-import json
-import sys
-from collections.abc import Callable
-from functools import partial
-from pathlib import Path
-from typing import Annotated, Any
+import gc
+from importlib import import_module
+from typing import Annotated, Any, Final, NamedTuple
 
 import typer
+from typer.main import get_command
 
 from agentscaler import __version__
-from agentscaler.api import crd
-from agentscaler.policy.choices import DEFAULT_SERVER
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import (
-    NOT_YET,
-    SERVICE,
-    Kubeconfig,
-    Namespace,
-    OperatorService,
-    OperatorUrl,
-    Output,
-    OutputForm,
-    answered,
-    fail,
-)
-from agentscaler_cli.common.formatting import console, only_status
-from agentscaler_cli.common.operator_records import Found, overviews, records
-from agentscaler_cli.common.switches import Command, Group
-from agentscaler_cli.common.trial_recording import recording_warning
-from agentscaler_cli.subcommands.adoption.adopt import adopt
-from agentscaler_cli.subcommands.adoption.gate_patch import print_patch
-from agentscaler_cli.subcommands.adoption.handover import handover
-from agentscaler_cli.subcommands.adoption.inject import inject
-from agentscaler_cli.subcommands.comparison.compare import compare
-from agentscaler_cli.subcommands.inspection.explain import explained, from_record, from_status
-from agentscaler_cli.subcommands.inspection.history import history
-from agentscaler_cli.subcommands.inspection.metrics import as_overrides, metric_lines
-from agentscaler_cli.subcommands.inspection.missing_input import input_lines
-from agentscaler_cli.subcommands.inspection.objectives import objective_rows, objective_table
-from agentscaler_cli.subcommands.inspection.pod_size import print_size, size_json, size_of
-from agentscaler_cli.subcommands.inspection.replay import replay
-from agentscaler_cli.subcommands.inspection.status import row, signal_table, stalled_lines, table
-from agentscaler_cli.subcommands.inspection.status_watch import Frame, frame, watch
-from agentscaler_cli.subcommands.inspection.trial import counts_of_status, is_trial
-from agentscaler_cli.subcommands.run import LogFormat, run_operator
-from agentscaler_cli.subcommands.simulation.backtest import backtest
-from agentscaler_cli.subcommands.simulation.simulate import TakesSeveralValues, simulate
-from agentscaler_gate import command as gate_command
-from agentscaler_gate import flags as gate_flags
+from agentscaler_cli.common.switches import Command, Group, TakesSeveralValues
+
+
+class Entry(NamedTuple):
+    """What is known about a command before its import."""
+
+    panel: str
+    module: str
+    """The module below `subcommands`. It has a function with the name of the command."""
+    summary: str
+    """The first line of that function's docstring."""
+    cls: type[Command] = Command
+    parses_itself: bool = False
+
+
+_INSPECT: Final = "Inspect a service"
+_MIGRATE: Final = "Move an existing workload to Agentscaler"
+_TRY: Final = "Try settings without changing a service"
+_OPERATE: Final = "Install and run the components"
+
+COMMANDS: Final = {
+    "status": Entry(
+        _INSPECT, "inspection.commands", "Show the readiness, settings and last decision of AgentDeployments."
+    ),
+    "explain": Entry(
+        _INSPECT,
+        "inspection.commands",
+        "Explain why an AgentDeployment has this many replicas, and what would change that.",
+    ),
+    "history": Entry(
+        _INSPECT,
+        "inspection.history",
+        "Show the recent decisions for an AgentDeployment, oldest first: what changed and why.",
+    ),
+    "adopt": Entry(
+        _MIGRATE,
+        "adoption.adopt",
+        "Print an AgentDeployment in mode Recommend for a workload, with the settings of its HPA or KEDA ScaledObject.",
+    ),
+    "compare": Entry(
+        _MIGRATE,
+        "comparison.compare",
+        "Compare the recommendations of a dry run with the real replica count, and say whether to switch.",
+    ),
+    "inject": Entry(
+        _MIGRATE,
+        "adoption.inject",
+        "Remove a workload's replicas field from manifests on standard input, and add the gate if it has one.",
+    ),
+    "handover": Entry(
+        _MIGRATE,
+        "adoption.handover",
+        "Keep a running workload's replica count when replicas is removed from its manifest.",
+    ),
+    "simulate": Entry(
+        _TRY,
+        "simulation.simulate",
+        "Simulate autoscaling policies on load traces, and compare their cost and SLO violations.",
+        cls=TakesSeveralValues,
+    ),
+    "backtest": Entry(
+        _TRY,
+        "simulation.backtest",
+        "Replay a service's load from Prometheus, and compare its policy with the HPA or with a changed manifest.",
+    ),
+    "replay": Entry(
+        _TRY, "inspection.replay", "Recompute recorded decisions from their inputs and show any differences."
+    ),
+    "crds": Entry(
+        _OPERATE,
+        "crds",
+        "Print the CustomResourceDefinition. Install it with `agentscaler crds | kubectl apply --server-side -f -`.",
+    ),
+    "run": Entry(_OPERATE, "run", "Run the operator until it receives SIGTERM."),
+    "gate": Entry(
+        _OPERATE,
+        "adoption.gate_patch",
+        "Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs.",
+        parses_itself=True,
+    ),
+}
+"""In the order in which `--help` lists them."""
+
+
+def load(name: str) -> Any:
+    """Import a command, and return it with its options."""
+    entry, was_collecting = COMMANDS[name], gc.isenabled()
+    gc.disable()  # Imports leave little garbage, so searching for it only slows them down.
+    try:
+        function = getattr(import_module(f"agentscaler_cli.subcommands.{entry.module}"), name)
+    finally:
+        if was_collecting:
+            gc.enable()
+    settings = {"ignore_unknown_options": True, "allow_extra_args": True} if entry.parses_itself else {}
+    single = typer.Typer(add_completion=False)
+    single.command(name, cls=entry.cls, add_help_option=not entry.parses_itself, context_settings=settings)(function)
+    return get_command(single)
+
+
+class _Program(Group):
+    """Lists the commands by their summaries, and loads one when the arguments select it."""
+
+    def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
+        """Return the name of the selected command, the command and its arguments."""
+        name, _, rest = super().resolve_command(ctx, args)
+        return name, name and load(name), rest
+
 
 app = typer.Typer(
     name="agentscaler",
-    cls=Group,
+    cls=_Program,
     no_args_is_help=True,
     add_completion=False,
     pretty_exceptions_enable=False,
@@ -77,280 +143,5 @@ def main(
     """Autoscale LLM agent services: tune replicas, workers, cache and circuit breaker to meet their SLOs."""
 
 
-def run(
-    *,
-    config: Annotated[Path | None, typer.Option(metavar="FILE", help="YAML configuration file.")] = None,
-    namespace: Annotated[
-        list[str] | None,
-        typer.Option("--namespace", "-n", help="Namespace to watch. Can be repeated. Default: all namespaces."),
-    ] = None,
-    prometheus: Annotated[
-        list[str] | None,
-        typer.Option(metavar="NAME=URL", help="Prometheus server that spec.prometheus can refer to. Can be repeated."),
-    ] = None,
-    kubeconfig: Kubeconfig = None,
-    tick_seconds: Annotated[float | None, typer.Option(help="Seconds between reconcile passes.")] = None,
-    shards: Annotated[
-        int | None, typer.Option(help="Number of shards that the replicas divide. Above 1, it needs leader election.")
-    ] = None,
-    port: Annotated[int | None, typer.Option(help="Port for /livez, /readyz, /metrics and /records.")] = None,
-    log_format: Annotated[LogFormat | None, typer.Option(help="Format of the log, which goes to stderr.")] = None,
-) -> None:
-    """Run the operator until it receives SIGTERM.
-
-    Flags override AGENTSCALER_* environment variables, which override the configuration file. The exit code is 2 if the
-    settings are invalid, and another non-zero code after a fatal error.
-    """
-    try:
-        code = run_operator(
-            config,
-            namespaces=namespace or None,
-            prometheus=prometheus or [],
-            kubeconfig=kubeconfig,
-            tick_seconds=tick_seconds,
-            shards=shards,
-            port=port,
-            log_format=log_format,
-        )
-    except CliError as error:
-        fail(error)
-    raise typer.Exit(code)
-
-
-def print_crds() -> None:
-    """Print the CustomResourceDefinition. Install it with `agentscaler crds | kubectl apply --server-side -f -`."""
-    sys.stdout.write(crd.to_yaml(crd.render()))
-
-
-def status(
-    *,
-    name: Annotated[
-        str | None,
-        typer.Argument(help="Name of the AgentDeployment. Default: all in the namespace.", show_default=False),
-    ] = None,
-    namespace: Namespace = None,
-    all_namespaces: Annotated[
-        bool, typer.Option("--all-namespaces", "-A", help="List objects in all namespaces.")
-    ] = False,
-    watching: Annotated[
-        bool,
-        typer.Option(
-            "--watch", "-w", help="Keep refreshing, worst first, with utilization and the binding constraint."
-        ),
-    ] = False,
-    interval_seconds: Annotated[float, typer.Option(min=0.1, help="Seconds between refreshes of --watch.")] = 5.0,
-    overrides: Annotated[
-        bool, typer.Option("--overrides", help="Print the metric of each input as spec.signals.overrides to edit.")
-    ] = False,
-    output: OutputForm = None,
-    operator_url: OperatorUrl = None,
-    operator_service: OperatorService = SERVICE,
-    kubeconfig: Kubeconfig = None,
-) -> None:
-    """Show the readiness, settings and last decision of AgentDeployments.
-
-    With a name, also show the objectives, metrics and signals of that object and its recommended pod size, which comes
-    from the operator. For a service without a usable input, show the fields that `agentscaler adopt` would write.
-    --watch reads the current load from the operator, and falls back to the status if it cannot reach the operator's
-    Service.
-    """
-    if name is not None and all_namespaces:
-        fail(CliError("a name cannot be combined with --all-namespaces: select the namespace with -n", exit_code=2))
-    if overrides:
-        _print_overrides(name, namespace, kubeconfig, has_other_output=watching or output is not None)
-        return
-    try:
-        with Cluster(kubeconfig) as cluster:
-            place = "" if all_namespaces else namespace or cluster.namespace
-
-            def read() -> list[dict[str, Any]]:
-                return [cluster.get(place, name)] if name is not None else cluster.list(place)
-
-            def refresh() -> Frame:
-                bodies = read()
-                places = {each["metadata"]["namespace"] for each in bodies}
-                return frame(bodies, *overviews(cluster, places, url=operator_url, service=operator_service))
-
-            if watching:
-                watch(refresh, interval_seconds, with_namespace=all_namespaces, as_json=output is Output.JSON)
-                return
-            objects = read()
-            show = None if output is Output.JSON else partial(_print_status, objects, place, in_detail=name is not None)
-            found = _shown(
-                show, partial(_latest, cluster, place, name, operator_url, operator_service) if name else None
-            )
-            has_details = found is not None and output is not Output.JSON
-            if objects and output is not Output.JSON:
-                _print_warnings(cluster, objects, found, operator_url, operator_service)
-            advice = _input_lines(cluster, objects[0], found, operator_url, operator_service) if has_details else []
-    except CliError as error:
-        fail(error)
-    size = None if found is None else size_of(found.newest)
-    if output is Output.JSON:
-        more = {} if found is None else {"podSize": size and size_json(size)}
-        print(json.dumps([row(each) | more for each in objects], indent=2))
-    elif found is not None:
-        print_size(size, "cannot reach the operator" if found.may_be_down else found.problem)
-        _print_lines(advice)
-        _warn_if_down(found)
-
-
-def _print_overrides(
-    name: str | None, namespace: str | None, kubeconfig: Kubeconfig, *, has_other_output: bool
-) -> None:
-    if name is None or has_other_output:
-        fail(CliError("--overrides needs a name, and cannot be combined with --watch or --output", exit_code=2))
-    try:
-        with Cluster(kubeconfig) as cluster:
-            sys.stdout.write(as_overrides(cluster.get(namespace or cluster.namespace, name)))
-    except CliError as error:
-        fail(error)
-
-
-def _shown(show: Callable[..., None] | None, fetch: Callable[[], Found] | None) -> Found | None:
-    """Fetch the records and print the status with their current values, or without them if the operator is slow."""
-    found, is_shown = answered(fetch, meanwhile=show) if fetch else (None, False)
-    if show and not is_shown:
-        show(record=found.newest if found else None)
-    return found
-
-
-def _input_lines(
-    cluster: Cluster, body: dict[str, Any], found: Found | None, url: str | None, service: str
-) -> list[str]:
-    return input_lines(cluster, body, url=url, service=service, may_be_down=found is not None and found.may_be_down)
-
-
-def _print_lines(lines: list[str]) -> None:
-    """Print a further section. The console would wrap its commands and its YAML."""
-    if lines:
-        print("", *lines, sep="\n")
-
-
-def _warn_if_down(found: Found) -> None:
-    """Warn that the status may be old. It has no heartbeat, so only a request to the operator can show that."""
-    if found.may_be_down:
-        print(f"Warning: {found.problem}.", file=sys.stderr)
-
-
-def _print_warnings(
-    cluster: Cluster, objects: list[dict[str, Any]], found: Found | None, url: str | None, service: str
-) -> None:
-    """Warn if Prometheus does not record the dry runs. For a list, which has no `found`, also check the operator."""
-    if found is None:
-        first = objects[0]["metadata"]
-        found = _latest(cluster, first["namespace"], first["name"], url, service)
-        _warn_if_down(found)
-    if found.may_be_down:
-        return
-    servers = {each["spec"].get("prometheus") or DEFAULT_SERVER for each in objects if is_trial(each)}
-    for server in sorted(servers):
-        if warning := recording_warning(cluster, server=server, url=url, service=service):
-            print(f"Warning: {warning}", file=sys.stderr)
-
-
-def _print_status(
-    objects: list[dict[str, Any]], namespace: str, *, in_detail: bool, record: dict[str, Any] | None = None
-) -> None:
-    if not objects:
-        print(f"No AgentDeployments found{f' in namespace {namespace}' if namespace else ''}.")
-        return
-    screen = console()
-    if in_detail and (trial := counts_of_status(objects[0])):
-        screen.print(f"Dry run: {trial}.\n")
-    if in_detail and (rows := objective_rows(objects[0].get("status") or {}, record)):
-        screen.print(objective_table(rows))
-        screen.print()
-    screen.print(table(objects, with_namespace=not namespace))
-    for line in stalled_lines(objects):
-        screen.print(line)
-    if in_detail:
-        if lines := metric_lines(objects[0]):
-            screen.print()
-            screen.print(*lines, sep="\n")
-        screen.print()
-        screen.print("Signals at the last status update. `agentscaler explain` shows their current values.")
-        screen.print(signal_table(objects[0]))
-
-
-def _latest(cluster: Cluster, namespace: str, name: str, url: str | None, service: str) -> Found:
-    """Fetch the records of an object. `status` is useful without them, so a failure is not an error."""
-    try:
-        return records(cluster, namespace, name, url=url, service=service)
-    except CliError as error:
-        return Found(None, problem=str(error))
-
-
-def explain(
-    *,
-    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
-    namespace: Namespace = None,
-    full: Annotated[bool, typer.Option("--full", help="Show every signal, step, condition and recent change.")] = False,
-    output: OutputForm = None,
-    operator_url: OperatorUrl = None,
-    operator_service: OperatorService = SERVICE,
-    kubeconfig: Kubeconfig = None,
-) -> None:
-    """Explain why an AgentDeployment has this many replicas, and what would change that.
-
-    The output also shows the objectives, the latest decision, the load, what the operator has learned, the conditions
-    and the signals. For a service without a usable input, it shows the fields that `agentscaler adopt` would write. The
-    command reads the decision record from the operator, and falls back to the object's status if it cannot reach the
-    operator's Service.
-    """
-    try:
-        with Cluster(kubeconfig) as cluster:
-            place = namespace or cluster.namespace
-            body = cluster.get(place, name)
-            found, shown = answered(
-                lambda: records(cluster, place, name, url=operator_url, service=operator_service),
-                meanwhile=None
-                if output
-                else lambda: console().print(explained(from_status(body, missing=NOT_YET), full=full)),
-            )
-            advice = [] if output else _input_lines(cluster, body, found, operator_url, operator_service)
-    except CliError as error:
-        fail(error)
-    if output is Output.JSON:
-        print(json.dumps(found.newest or body.get("status", {}), indent=2))
-    elif found.newest is not None:
-        console().print(explained(from_record(body, found.newest, found.moved), full=full))
-    elif shown:
-        console().print(only_status(found.problem))
-    else:
-        console().print(explained(from_status(body, missing=found.problem), full=full))
-    _print_lines(advice)
-
-
-def gate(context: typer.Context) -> None:
-    """Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs."""
-    gate_options = gate_flags.build_parser().parse_args(context.args)
-    if gate_options.patch is not None:
-        print_patch(gate_options.patch, gate_options.namespace)
-    else:
-        gate_command.gate(context.args)
-
-
-# --help lists the commands in this order.
-_inspect = partial(app.command, cls=Command, rich_help_panel="Inspect a service")
-_inspect("status")(status)
-_inspect("explain")(explain)
-_inspect("history")(history)
-
-_migrate = partial(app.command, cls=Command, rich_help_panel="Move an existing workload to Agentscaler")
-_migrate("adopt")(adopt)
-_migrate("compare")(compare)
-_migrate("inject")(inject)
-_migrate("handover")(handover)
-
-_try = partial(app.command, cls=Command, rich_help_panel="Try settings without changing a service")
-_try("simulate", cls=TakesSeveralValues)(simulate)
-_try("backtest")(backtest)
-_try("replay")(replay)
-
-_operate = partial(app.command, cls=Command, rich_help_panel="Install and run the components")
-_operate("crds")(print_crds)
-_operate("run")(run)
-_operate("gate", add_help_option=False, context_settings={"ignore_unknown_options": True, "allow_extra_args": True})(
-    gate
-)
+for _name, _entry in COMMANDS.items():
+    app.command(_name, help=_entry.summary, rich_help_panel=_entry.panel)(lambda: None)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import atexit
+import gc
 import sys
 
 
@@ -22,6 +24,7 @@ def main() -> None:
         return
     from agentscaler_cli.commands import app as cli_app  # noqa: PLC0415
 
+    atexit.register(gc.freeze)  # Otherwise Python searches all imported modules for garbage before it exits.
     cli_app(prog_name="agentscaler")
 
 

@@ -9,6 +9,7 @@ PROGRAMS = (
     "agentscaler.__main__",
     "agentscaler.app",
     "agentscaler_cli.commands",
+    "agentscaler_cli.subcommands.run",
     "agentscaler_gate.command",
     "agentscaler_gate.serve",
     "agentscaler_gate.standby.serve",

@@ -11,7 +11,6 @@ from typing import Annotated, NoReturn, TypeVar
 import typer
 
 from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.operator_records import DEFAULT_SERVICE
 
 
 class Output(StrEnum):
@@ -47,7 +46,7 @@ OperatorService = Annotated[
         envvar="AGENTSCALER_SERVICE", metavar="NAMESPACE/NAME:PORT", help="Service through which to reach the operator."
     ),
 ]
-SERVICE = DEFAULT_SERVICE
+SERVICE = "agentscaler-system/agentscaler:8080"
 
 
 T = TypeVar("T")

@@ -24,7 +24,6 @@ from agentscaler.telemetry.overview import Overview
 from agentscaler_cli.common.cluster import CliError, Cluster
 from agentscaler_cli.common.port_forward import ForwardDeniedError, NotForwardedError
 
-DEFAULT_SERVICE = "agentscaler-system/agentscaler:8080"
 MAY_BE_DOWN = "The operator may be down. If it is, nothing scales, and these values are old."
 _SERVICE = re.compile(r"(?P<namespace>[a-z0-9-]+)/(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)")
 _OTHER_ADDRESS = "set --operator-service or --operator-url"

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from agentscaler.policy.choices import DEFAULT_SERVER
 from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.operator_records import DEFAULT_SERVICE, is_recorded
+from agentscaler_cli.common.common_options import SERVICE
+from agentscaler_cli.common.operator_records import is_recorded
 
 
 def recording_warning(
@@ -12,7 +13,7 @@ def recording_warning(
     *,
     server: str = DEFAULT_SERVER,
     url: str | None = None,
-    service: str = DEFAULT_SERVICE,
+    service: str = SERVICE,
 ) -> str:
     """Return why a dry run is not recorded, with the remedy. Return "" if it is recorded, or if that is unknown.
 

@@ -3,7 +3,7 @@
 `agentscaler_cli.commands` lists the commands, so start there. The libraries are the packages `adopt`, `compare`,
 `inject` and `simulate` beside it, which print nothing.
 
-- `run` starts the operator.
+- `run` starts the operator, and `crds` prints its CRD.
 - `inspection` shows what the operator does.
 - `adoption` prepares an existing workload.
 - `comparison` judges a dry run.

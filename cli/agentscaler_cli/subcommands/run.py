@@ -7,9 +7,12 @@ import ctypes
 import os
 from enum import StrEnum
 from pathlib import Path
-from typing import Any
+from typing import Annotated, Any
+
+import typer
 
 from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.common.common_options import Kubeconfig, fail
 
 
 class LogFormat(StrEnum):
@@ -21,6 +24,46 @@ class LogFormat(StrEnum):
 
 M_ARENA_MAX = -8
 """From glibc's malloc.h."""
+
+
+def run(
+    *,
+    config: Annotated[Path | None, typer.Option(metavar="FILE", help="YAML configuration file.")] = None,
+    namespace: Annotated[
+        list[str] | None,
+        typer.Option("--namespace", "-n", help="Namespace to watch. Can be repeated. Default: all namespaces."),
+    ] = None,
+    prometheus: Annotated[
+        list[str] | None,
+        typer.Option(metavar="NAME=URL", help="Prometheus server that spec.prometheus can refer to. Can be repeated."),
+    ] = None,
+    kubeconfig: Kubeconfig = None,
+    tick_seconds: Annotated[float | None, typer.Option(help="Seconds between reconcile passes.")] = None,
+    shards: Annotated[
+        int | None, typer.Option(help="Number of shards that the replicas divide. Above 1, it needs leader election.")
+    ] = None,
+    port: Annotated[int | None, typer.Option(help="Port for /livez, /readyz, /metrics and /records.")] = None,
+    log_format: Annotated[LogFormat | None, typer.Option(help="Format of the log, which goes to stderr.")] = None,
+) -> None:
+    """Run the operator until it receives SIGTERM.
+
+    Flags override AGENTSCALER_* environment variables, which override the configuration file. The exit code is 2 if the
+    settings are invalid, and another non-zero code after a fatal error.
+    """
+    try:
+        code = run_operator(
+            config,
+            namespaces=namespace or None,
+            prometheus=prometheus or [],
+            kubeconfig=kubeconfig,
+            tick_seconds=tick_seconds,
+            shards=shards,
+            port=port,
+            log_format=log_format,
+        )
+    except CliError as error:
+        fail(error)
+    raise typer.Exit(code)
 
 
 def run_operator(
@@ -50,7 +93,7 @@ def run_operator(
         "health_port": port,
         "log_format": None if log_format is None else log_format.value,
     }
-    # Importing kopf and the operator takes a second, which the other commands should not pay.
+    # Importing kopf and the operator takes a second, which `run --help` should not pay.
     from prometheus_client import disable_created_metrics  # noqa: PLC0415
 
     from agentscaler import app, operator_settings  # noqa: PLC0415

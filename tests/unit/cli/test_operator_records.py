@@ -19,7 +19,8 @@ from typer.testing import CliRunner
 
 from agentscaler_cli.commands import app
 from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.common.operator_records import DEFAULT_SERVICE, records
+from agentscaler_cli.common.common_options import SERVICE
+from agentscaler_cli.common.operator_records import records
 
 RECORD = {"decision": {"current": 1, "settings": 2}}
 
@@ -83,7 +84,7 @@ def kubeconfig_of(port: int, directory: Path) -> Path:
 
 def test_standby_response_is_retried(server: ApiServer, cluster: Cluster) -> None:
     server.standbys = 3
-    found = records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
+    found = records(cluster, "agents", "researcher", url=None, service=SERVICE)
     assert found.newest == RECORD
     assert len(server.asked) == 4
     path = (
@@ -95,9 +96,9 @@ def test_standby_response_is_retried(server: ApiServer, cluster: Cluster) -> Non
 @pytest.mark.parametrize(("status", "times"), [(503, 8), (403, 2)])
 def test_unresponsive_service_is_named(server: ApiServer, cluster: Cluster, status: int, times: int) -> None:
     server.standbys, server.status = 99, status
-    found = records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
+    found = records(cluster, "agents", "researcher", url=None, service=SERVICE)
     assert found.newest is None
-    assert DEFAULT_SERVICE in found.problem
+    assert SERVICE in found.problem
     assert found.may_be_down is (status != 403)
     assert len(server.asked) == times
 
@@ -194,7 +195,7 @@ async def firewalled(directory: Path) -> AsyncIterator[tuple[FirewalledCluster, 
 async def test_firewalled_operator_is_reached_by_port_forward(tmp_path: Path) -> None:
     def ask(kubeconfig: Path) -> Any:
         with Cluster(str(kubeconfig)) as cluster:
-            return records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
+            return records(cluster, "agents", "researcher", url=None, service=SERVICE)
 
     async with firewalled(tmp_path) as (api, kubeconfig):
         found = await asyncio.to_thread(ask, kubeconfig)
@@ -224,7 +225,7 @@ async def test_explain_prints_the_status_while_waiting_for_the_operator(tmp_path
 async def test_private_records_need_only_a_port_forward(tmp_path: Path, proxy_status: int, may_forward: bool) -> None:
     def ask(kubeconfig: Path) -> Any:
         with Cluster(str(kubeconfig)) as cluster:
-            return records(cluster, "agents", "researcher", url=None, service=DEFAULT_SERVICE)
+            return records(cluster, "agents", "researcher", url=None, service=SERVICE)
 
     async with firewalled(tmp_path) as (api, kubeconfig):
         api.proxy_status = proxy_status

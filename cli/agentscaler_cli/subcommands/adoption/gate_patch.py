@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
+import typer
 import yaml
 
 from agentscaler.files.manifest_objects import helm_release
@@ -23,6 +24,17 @@ from agentscaler_cli.common.common_options import fail
 from agentscaler_cli.inject.first_limit import throttling_warning
 from agentscaler_cli.inject.gate_patch import check_unmanaged, gate_patch, left_unpatched, service_advice
 from agentscaler_cli.inject.workloads import short_grace_warning
+from agentscaler_gate import command as gate_command
+from agentscaler_gate import flags as gate_flags
+
+
+def gate(context: typer.Context) -> None:
+    """Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs."""
+    gate_options = gate_flags.build_parser().parse_args(context.args)
+    if gate_options.patch is not None:
+        print_patch(gate_options.patch, gate_options.namespace)
+    else:
+        gate_command.gate(context.args)
 
 
 def print_patch(target: str, namespace: str | None) -> None:

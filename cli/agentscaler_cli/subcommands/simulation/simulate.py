@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Any
 
 import typer
 
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.common_options import fail
 from agentscaler_cli.common.simulation_extra import extra
-from agentscaler_cli.common.switches import Command
 from agentscaler_cli.subcommands.simulation.simulate_options import (
     ConnectionClose,
     DecimalMark,
@@ -169,21 +168,10 @@ def simulate(
         )
     except CliError as error:
         fail(error)
-
-
-class TakesSeveralValues(Command):
-    """Lets `--trace` and `--policy` take several values each: `--trace one.csv two.csv`."""
-
-    options: Final = frozenset({"--trace", "--policy"})
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        """Repeat the option before each of its values, as the parser expects."""
-        spread: list[str] = []
-        option: str | None = None
-        for arg in args:
-            if arg.startswith("-") and arg != "-":
-                option = arg if arg in self.options else None
-            elif option is not None and spread[-1] != option:
-                spread.append(option)
-            spread.append(arg)
-        return super().parse_args(ctx, spread)
+    except MemoryError:
+        fail(
+            CliError(
+                "The simulation has run out of memory. Use a smaller --scale, or a shorter trace.",
+                exit_code=2,
+            )
+        )

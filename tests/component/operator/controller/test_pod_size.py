@@ -32,7 +32,7 @@ async def test_size_is_recommended_with_only_the_hourly_status_write(
     stage.apply(template=template, tuning={"workers": fixed, "cache": fixed, "circuitBreaker": fixed})
     await stage.settle()
     assert "Not available: cannot reach the operator" in run("status")
-    monkeypatch.setattr("agentscaler_cli.commands.records", records)
+    monkeypatch.setattr("agentscaler_cli.subcommands.inspection.commands.records", records)
     assert "Not enough data" in run("status")
 
     written = stage.writes()

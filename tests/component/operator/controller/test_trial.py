@@ -63,7 +63,7 @@ def connect_commands(stage: Stage, monkeypatch: pytest.MonkeyPatch) -> None:
         kept = stage.records.of(stage.namespace, "one")
         return Found(kept[-1], kept=tuple(kept))
 
-    monkeypatch.setattr("agentscaler_cli.commands.records", records)
+    monkeypatch.setattr("agentscaler_cli.subcommands.inspection.commands.records", records)
     monkeypatch.setattr("agentscaler_cli.subcommands.inspection.history.records", records)
 
 
