@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.state import State
 
 
-@inlined
+@compiled
 def admits(state: State, pod: int, now: float) -> bool:
     """Return whether the pod's breaker admits a run. An open breaker whose wait is over becomes half-open."""
     if state.pod_ints[pod, layout.BREAKER] == layout.CLOSED:

@@ -7,7 +7,7 @@ from math import log
 import numpy as np
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.overload import REFUSAL_SECONDS
 from agentscaler_cli.simulate.engine.state import State
 
@@ -17,7 +17,7 @@ GOLDEN_RATIO = 0.6180339887498949
 """The fractions of its multiples spread evenly over the unit interval."""
 
 
-@inlined
+@compiled
 def note_admission(state: State, pod: int, request: int) -> None:
     """Append the request, which the pod has just admitted, to the pod's uncounted runs."""
     state.met[request] = state.pod_ints[pod, layout.BUSY]
@@ -29,7 +29,7 @@ def note_admission(state: State, pod: int, request: int) -> None:
     state.pod_ints[pod, layout.UNCOUNTED] += 1
 
 
-@inlined
+@compiled
 def _count(state: State, kind: int, request: int, log_speed: float) -> None:
     state.cohorts[kind, state.met[request], layout.COHORT_RUNS] += 1
     state.cohorts[kind, state.met[request], layout.COHORT_LOGS] += log_speed
@@ -60,7 +60,7 @@ def count_runs(state: State, pod: int, now: float) -> None:
             _count(state, layout.QUICK_RUNS, request, log(speed))
 
 
-@inlined
+@compiled
 def scrape_cohorts(state: State, pod: int, now: float) -> None:
     """Read the pod's counters as they were at its own offset in the scrape interval that ends at `now`.
 
@@ -71,7 +71,7 @@ def scrape_cohorts(state: State, pod: int, now: float) -> None:
     count_runs(state, pod, now - age)
 
 
-@inlined
+@compiled
 def change_horizon(state: State, now: float) -> None:
     """Apply the pending horizon. If it is shorter, the pods drop the runs that they have not counted yet."""
     if state.world[layout.NEW_HORIZON] == state.world[layout.HORIZON]:

@@ -20,13 +20,19 @@ from typing import Any, TypeVar, cast
 import numba
 from numba.core.caching import UserProvidedCacheLocator
 
+from agentscaler_cli.simulate.engine.linking import PartCompiler
+
 F = TypeVar("F", bound=Callable[..., Any])
 
-_OPTIONS: dict[str, Any] = {"cache": True, "nogil": True, "_nrt": False}
+_OPTIONS: dict[str, Any] = {"_nrt": False, "no_cfunc_wrapper": True}
+_PART_OPTIONS: dict[str, Any] = {**_OPTIONS, "no_cpython_wrapper": True, "pipeline_class": PartCompiler}
 
 _CACHED = (
     "compiled.py",
+    "execution.py",
+    "linking.py",
     "state.py",
+    "state_pointer.py",
     "draws.py",
     "memory.py",
     "overload.py",
@@ -66,19 +72,15 @@ if not os.environ.get("NUMBA_CACHE_DIR"):
     numba.config.__dict__["CACHE_LOCATOR_CLASSES"] = f"{CacheLocator.__module__}.{CacheLocator.__qualname__}"
 
 
-def compiled(function: F) -> F:
-    """Compile the function at its first call, and cache the result for later processes.
+def entry_point(function: F) -> F:
+    """Compile a function that Python calls, at its first call, and cache it with all its callees for later processes.
 
     Numba's reference counting is off: the kernel allocates no arrays, and counting took 90 % of the time. As a result,
     arrays must be copied element by element, because a slice assignment allocates a temporary.
     """
-    return cast("F", numba.njit(**_OPTIONS)(function))
+    return cast("F", numba.njit(**_OPTIONS, cache=True, nogil=True)(function))
 
 
-def inlined(function: F) -> F:
-    """Compile the function like `compiled`, and inline it into its callers.
-
-    A call that is not inlined copies the descriptors of all arrays of the state. Use this for functions that run at
-    every event and are either small or called from one place.
-    """
-    return cast("F", numba.njit(**_OPTIONS, forceinline=True)(function))
+def compiled(function: F) -> F:
+    """Compile the function as a part of the entry points. Python must not call it: it has no code for that."""
+    return cast("F", numba.njit(**_PART_OPTIONS)(function))

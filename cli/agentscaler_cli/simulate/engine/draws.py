@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.state import State
 
 
-@inlined
+@compiled
 def request_draw(state: State, request: int) -> float:
     """Return the uniform draw of the request, which is the same under every policy."""
     return float(state.draws[0, request % layout.DRAWS])
 
 
-@inlined
+@compiled
 def pod_draw(state: State, pod: int, turn: int) -> float:
     """Return one of the uniform draws of a pod. The n-th pod gets the same ones under every policy."""
     return float(
@@ -21,7 +21,7 @@ def pod_draw(state: State, pod: int, turn: int) -> float:
     )
 
 
-@inlined
+@compiled
 def next_draw(state: State) -> float:
     """Return the next uniform draw for anything that does not belong to one request."""
     state.ints[layout.DRAWN] += 1

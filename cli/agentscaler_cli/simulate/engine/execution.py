@@ -15,9 +15,11 @@ from typing import Any, Final
 
 from numba.extending import is_jitted
 
+from agentscaler_cli.simulate.engine.compiled import entry_point
 from agentscaler_cli.simulate.engine.fleet import begin, count_pods, resize
 from agentscaler_cli.simulate.engine.kernel import advance
 from agentscaler_cli.simulate.engine.state import State
+from agentscaler_cli.simulate.engine.state_pointer import pointer_to
 
 MAX_INTERPRETED_REQUESTS: Final = 300_000
 """Requests, summed over all simulations of a command. Python interprets this many faster than numba compiles."""
@@ -42,7 +44,27 @@ class Execution(Enum):
     COMPILE = auto()
 
 
-_ENTRY_POINTS: Final = (begin, advance, resize, count_pods)
+@entry_point
+def _begin(state: State, pods: int, phase: float) -> None:
+    begin(pointer_to(state), pods, phase)
+
+
+@entry_point
+def _advance(state: State, until: float) -> None:
+    advance(pointer_to(state), until)
+
+
+@entry_point
+def _resize(state: State, wanted: int, mode: int) -> None:
+    resize(pointer_to(state), wanted, mode)
+
+
+@entry_point
+def _count_pods(state: State, old: bool) -> int:
+    return count_pods(pointer_to(state), old)
+
+
+_ENTRY_POINTS: Final = (_begin, _advance, _resize, _count_pods)
 """In the order of the fields of `Kernel`."""
 
 
@@ -61,7 +83,8 @@ def kernel(*, interpreted: bool) -> Kernel:
     if is_jitted(advance) and not interpreted:
         return Kernel(*_ENTRY_POINTS)
     namespaces: dict[str, dict[str, Any]] = {}
-    return Kernel(*(_on_memoryviews(_interpreted(function, namespaces)) for function in _ENTRY_POINTS))
+    functions = (begin, advance, resize, count_pods)
+    return Kernel(*(_on_memoryviews(_interpreted(function, namespaces)) for function in functions))
 
 
 def _is_cached(function: Any) -> bool:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import numpy as np
 
-from agentscaler_cli.simulate.engine.compiled import compiled
+from agentscaler_cli.simulate.engine.compiled import entry_point
 from agentscaler_cli.simulate.engine.state import Floats, Ints
 
 
-@compiled
+@entry_point
 def pool_late(
     arrival: Floats, service: Floats, pods: tuple[Ints, Ints, Ints, int], limits: tuple[float, float], max_late: int
 ) -> tuple[int, float]:
@@ -59,7 +59,7 @@ def pool_late(
     return late + (arrived - first), billed
 
 
-@compiled
+@entry_point
 def in_service(arrival: Floats, service: Floats, load: Floats) -> None:
     """Add to `load` the mean concurrency in each second, assuming that every request starts on arrival."""
     seconds = len(load)

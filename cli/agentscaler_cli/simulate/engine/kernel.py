@@ -8,7 +8,7 @@ from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import admits, breaker_state
 from agentscaler_cli.simulate.engine.caches import shrink_cache
 from agentscaler_cli.simulate.engine.cohorts import change_horizon, scrape_cohorts
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.lane import AS_RUN, TAKE_PLACE, WAIT, may_use_lane, runs_in, treatment
 from agentscaler_cli.simulate.engine.lifecycle import conclude, pass_time, share_dependency
 from agentscaler_cli.simulate.engine.memory import reported_memory
@@ -18,7 +18,7 @@ from agentscaler_cli.simulate.engine.routing import NO_POD, REJECT, ready_pods, 
 from agentscaler_cli.simulate.engine.state import SHARED, State
 
 
-@inlined
+@compiled
 def push(state: State, queue: int, request: int) -> None:
     """Insert a request into a queue by arrival time. A rerouted request can be older than those already queued."""
     before = -1
@@ -42,7 +42,7 @@ def push(state: State, queue: int, request: int) -> None:
     state.ints[layout.QUEUED_N] += queue < layout.LANE_QUEUES
 
 
-@inlined
+@compiled
 def pop(state: State, queue: int) -> int:
     """Remove and return the first request of a queue."""
     request = state.queue_head[queue]
@@ -114,7 +114,7 @@ def serve(state: State, now: float) -> None:
             overflow(state, request)
 
 
-@inlined
+@compiled
 def submit(state: State, request: int, now: float) -> None:
     """Start or queue the request as a run, unless the queue is full."""
     queued = state.queue_length[SHARED]
@@ -154,7 +154,7 @@ def reroute(state: State, pod: int, now: float) -> None:
     serve(state, now)
 
 
-@inlined
+@compiled
 def _exported_runs(state: State, pod: int) -> int:
     """Return the value of the pod's in-flight gauge."""
     if state.constants[layout.HIDES_WAIT] > 0:
@@ -162,7 +162,7 @@ def _exported_runs(state: State, pod: int) -> int:
     return runs_in(state, pod)
 
 
-@inlined
+@compiled
 def _scrape_counters(state: State, pod: int) -> None:
     """Add the increase of a pod's counters to the totals. Its first scrape shows no increase."""
     seen = state.pod_ints[pod, layout.EXPORTED] == 1
@@ -173,7 +173,7 @@ def _scrape_counters(state: State, pod: int) -> None:
     state.pod_ints[pod, layout.EXPORTED] = 1
 
 
-@inlined
+@compiled
 def _complete_row(state: State, here: int) -> None:
     """Write the running sums of the gauges, and the counters, into the row of this scrape."""
     before = (state.ints[layout.SCRAPES] - 1) % state.rows.shape[0]
@@ -263,7 +263,7 @@ def apply_settings(state: State, now: float) -> None:
     serve(state, now)
 
 
-@inlined
+@compiled
 def arrive(state: State, now: float) -> None:
     """Process the arrival of the next request."""
     request = state.ints[layout.ARRIVED]
@@ -276,7 +276,7 @@ def arrive(state: State, now: float) -> None:
         serve_lane(state, pod, now)
 
 
-@inlined
+@compiled
 def _next_pod(state: State) -> tuple[float, int]:
     """Return the time of the next pod event, and the pod."""
     at = np.inf
@@ -290,7 +290,7 @@ def _next_pod(state: State) -> tuple[float, int]:
     return at, next_pod
 
 
-@inlined
+@compiled
 def _next_give_up(state: State) -> tuple[float, int]:
     """Return the time of the next queue timeout, and the queue."""
     if state.ints[layout.QUEUED_N] == 0:
@@ -308,7 +308,7 @@ def _next_give_up(state: State) -> tuple[float, int]:
     return max(at + state.constants[layout.GIVE_UP_AFTER], state.world[layout.NOW]), next_queue
 
 
-@inlined
+@compiled
 def _on_pod_event(state: State, pod: int, now: float) -> None:
     """Process a pod event, and give the capacity that it frees to queued requests."""
     pod_event(state, pod, now)
@@ -334,7 +334,7 @@ def _on_timer(state: State, now: float) -> None:
         state.world[layout.NEXT_SECOND] += 1.0
 
 
-@inlined
+@compiled
 def _in_system(state: State) -> int:
     """Count the requests that Knative's activator and the proxies of ready pods see, without draining pods."""
     return int(state.ints[layout.RUNNING_N] - state.ints[layout.LEAVING_RUNS] + state.ints[layout.QUEUED_N])

@@ -8,7 +8,7 @@ from __future__ import annotations
 import numpy as np
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.state import State
 
 OVERDUE_SECONDS = 1.0
@@ -19,13 +19,13 @@ AS_RUN, TAKE_PLACE, TAKE_WORKER, WAIT = range(4)
 """What a gate does with a quick call."""
 
 
-@inlined
+@compiled
 def runs_in(state: State, pod: int) -> int:
     """Count the pod's runs. The calls in its lane are not runs."""
     return int(state.pod_ints[pod, layout.BUSY] - state.pod_ints[pod, layout.LANE_CALLS])
 
 
-@inlined
+@compiled
 def may_use_lane(state: State, request: int) -> bool:
     """Return whether the pods have a lane and the request is a quick call."""
     return bool(
@@ -33,7 +33,7 @@ def may_use_lane(state: State, request: int) -> bool:
     )
 
 
-@inlined
+@compiled
 def note_duration(state: State, pod: int, seconds: float) -> None:
     """Record how long the agent took for a quick call, in the lane or as a run."""
     state.quick_durations[pod, state.pod_ints[pod, layout.TIMED_CALLS] % layout.DURATIONS_KEPT] = seconds
@@ -45,7 +45,7 @@ def note_duration(state: State, pod: int, seconds: float) -> None:
         state.pod_ints[pod, layout.WAS_QUICK] = longest < OVERDUE_SECONDS
 
 
-@inlined
+@compiled
 def overdue_at(state: State, request: int) -> float:
     """Return when a started call becomes overdue."""
     return float(state.arrival[request] + state.wait[request] + OVERDUE_SECONDS)
@@ -61,7 +61,7 @@ def next_overdue(state: State, pod: int) -> float:
     return at
 
 
-@inlined
+@compiled
 def _holds_long_run(state: State, queue: int) -> bool:
     request = state.queue_head[queue]
     for _ in range(state.queue_length[queue]):

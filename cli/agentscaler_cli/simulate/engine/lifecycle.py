@@ -7,7 +7,7 @@ import numpy as np
 from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import reset_breaker
 from agentscaler_cli.simulate.engine.caches import clear_cache
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.draws import pod_draw
 from agentscaler_cli.simulate.engine.lane import next_overdue
 from agentscaler_cli.simulate.engine.memory import reset_memory, take_samples
@@ -40,7 +40,7 @@ def conclude(state: State, request: int, fate: int) -> None:
         state.ints[layout.VIOLATIONS] += 1
 
 
-@inlined
+@compiled
 def pass_time(state: State, pod: int, now: float) -> None:
     """Advance the pod's own clock, its counters, its memory samples and its probes to `now`."""
     passed = now - state.pods[pod, layout.SEEN]
@@ -89,7 +89,7 @@ def next_timeout(state: State, pod: int) -> tuple[float, int]:
     return at, next_slot
 
 
-@inlined
+@compiled
 def plan(state: State, pod: int) -> None:
     """Compute the pod's speed and the time of its next event."""
     cpu = state.pods[pod, layout.CPU]
@@ -140,7 +140,7 @@ def share_dependency(state: State) -> None:
             plan(state, state.live[position])
 
 
-@inlined
+@compiled
 def free_slot(state: State, pod: int, slot: int) -> None:
     """Remove the run from the pod."""
     last = state.pod_ints[pod, layout.BUSY] - 1

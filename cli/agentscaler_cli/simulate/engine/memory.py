@@ -5,7 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.draws import next_draw
 from agentscaler_cli.simulate.engine.state import State
 
@@ -23,7 +23,7 @@ def reset_memory(state: State, pod: int, now: float) -> None:
     state.pods[pod, layout.SAMPLE_AT] = now if state.constants[layout.SAMPLE_EVERY] > 0 else np.inf
 
 
-@inlined
+@compiled
 def _anonymous(state: State, pod: int) -> float:
     """Return the megabytes that Linux cannot reclaim."""
     return float(
@@ -31,7 +31,7 @@ def _anonymous(state: State, pod: int) -> float:
     )
 
 
-@inlined
+@compiled
 def update_memory(state: State, pod: int) -> bool:
     """Account for a change in the memory of the pod's runs. Return whether the container is OOMKilled."""
     if state.constants[layout.RETAINS_MEMORY] > 0:
@@ -44,7 +44,7 @@ def update_memory(state: State, pod: int) -> bool:
     return bool(used > state.constants[layout.MEM_LIMIT])
 
 
-@inlined
+@compiled
 def is_crowded(state: State, pod: int) -> bool:
     """Return whether the pod is close to its memory limit."""
     return bool(_anonymous(state, pod) > CROWDED_SHARE * state.constants[layout.MEM_LIMIT])

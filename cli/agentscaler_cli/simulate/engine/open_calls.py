@@ -7,11 +7,11 @@ that a run loses in a slow or contended pod therefore passes between its calls.
 from __future__ import annotations
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.state import State
 
 
-@inlined
+@compiled
 def _call_seconds(state: State, request: int, progress_seconds: float) -> float:
     """Return the call time in the sequence up to the point that the request has reached."""
     size = len(state.call_sums) - 1

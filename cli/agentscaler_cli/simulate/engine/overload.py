@@ -7,7 +7,7 @@ from math import exp
 import numpy as np
 
 from agentscaler_cli.simulate.engine import state as layout
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.draws import next_draw
 from agentscaler_cli.simulate.engine.state import State
 
@@ -20,26 +20,26 @@ QUEUE_SECONDS, QUEUE_GROWTH = 30.0, 10.0
 """As in the gate, a queue also holds the runs that start in this time, up to this multiple of its size."""
 
 
-@inlined
+@compiled
 def _recent_starts(state: State, now: float) -> float:
     return float(state.world[layout.RECENT_STARTS] * exp((state.world[layout.STARTED_AT] - now) / QUEUE_SECONDS))
 
 
-@inlined
+@compiled
 def note_start(state: State, now: float) -> None:
     """Record that a run has left the queue, or did not have to wait."""
     state.world[layout.RECENT_STARTS] = _recent_starts(state, now) + 1.0
     state.world[layout.STARTED_AT] = now
 
 
-@inlined
+@compiled
 def queue_room(state: State, pods: int, now: float) -> float:
     """Return how many runs each of the ready pods can queue."""
     size = state.constants[layout.QUEUE_SIZE]
     return float(min(max(_recent_starts(state, now) / max(pods, 1), size), QUEUE_GROWTH * size))
 
 
-@inlined
+@compiled
 def pool_size(state: State, pod: int, now: float) -> float:
     """Return how many runs can make progress in the pod at `now`."""
     return (
@@ -49,7 +49,7 @@ def pool_size(state: State, pod: int, now: float) -> float:
     )
 
 
-@inlined
+@compiled
 def contend(state: State, pod: int) -> float:
     """Update the utilization of the resource that the pod's runs share, and return the speed that it leaves them.
 
@@ -82,7 +82,7 @@ def answer_probes(state: State, pod: int, now: float) -> None:
         state.pods[pod, layout.PROBE_AT] += PROBE_SECONDS
 
 
-@inlined
+@compiled
 def note_refusal(state: State, pod: int, now: float) -> None:
     """Record that a full pool refused a run. Refusals count as one until a run of the pool ends."""
     if now - state.pods[pod, layout.REFUSED_AT] > REFUSAL_MEMORY_SECONDS:
@@ -93,7 +93,7 @@ def note_refusal(state: State, pod: int, now: float) -> None:
     state.pods[pod, layout.REFUSED_AT] = now
 
 
-@inlined
+@compiled
 def accepted_concurrency(state: State, pod: int, now: float) -> float:
     """Return the concurrency above which the gate has seen its agent refuse runs, or infinity."""
     recent = now - state.pods[pod, layout.REFUSED_AT] <= REFUSAL_MEMORY_SECONDS

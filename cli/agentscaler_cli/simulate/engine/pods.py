@@ -8,7 +8,7 @@ from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import record_call
 from agentscaler_cli.simulate.engine.caches import look_up
 from agentscaler_cli.simulate.engine.cohorts import note_admission
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.lane import may_use_lane, note_duration, overdue_at
 from agentscaler_cli.simulate.engine.lifecycle import (
     become_ready,
@@ -30,21 +30,21 @@ from agentscaler_cli.simulate.engine.state import State
 MIN_SECONDS = 0.05
 
 
-@inlined
+@compiled
 def outage_share(state: State, now: float) -> float:
     """Return the share of calls sent at `now` that fail."""
     at = np.searchsorted(state.outage_begin, now, side="right") - 1
     return float(state.outage_share[at]) if at >= 0 and now < state.outage_end[at] else 0.0
 
 
-@inlined
+@compiled
 def note_wait(state: State, seconds: float) -> None:
     """Record a queue wait, however it ended."""
     state.queue_counters[layout.QUEUE_WAIT + np.searchsorted(layout.BOUNDS, seconds)] += 1
     state.queue_counters[layout.WAIT_SUM] += seconds
 
 
-@inlined
+@compiled
 def call_outcome(state: State, request: int, now: float) -> int:
     """Return the outcome of the provider call of the request, sent at `now`."""
     if state.fail_draw[request] < outage_share(state, now):
@@ -67,7 +67,7 @@ def call_outcome(state: State, request: int, now: float) -> int:
     return layout.OK
 
 
-@inlined
+@compiled
 def _set_times(state: State, pod: int, slot: int) -> None:
     """Schedule the events of a new run on its pod's clock."""
     constants = state.constants
@@ -97,7 +97,7 @@ def _set_times(state: State, pod: int, slot: int) -> None:
     state.slot_times[pod, slot, layout.END] = clock + after
 
 
-@inlined
+@compiled
 def _activate(state: State, pod: int, slot: int, now: float) -> None:
     """Give the run a place in the agent's pool: it calls the provider and uses CPU from now on."""
     request = state.slot_ints[pod, slot, layout.REQUEST]
@@ -109,7 +109,7 @@ def _activate(state: State, pod: int, slot: int, now: float) -> None:
     state.ints[layout.ACTIVE_N] += 1
 
 
-@inlined
+@compiled
 def _enter_agent(state: State, pod: int, slot: int, now: float) -> None:
     """Let the agent start the new run, keep it waiting for its pool, or refuse it."""
     request = state.slot_ints[pod, slot, layout.REQUEST]
@@ -138,14 +138,14 @@ def _enter_agent(state: State, pod: int, slot: int, now: float) -> None:
         )
 
 
-@inlined
+@compiled
 def _count_start(state: State, pod: int, wait: float, now: float) -> None:
     note_wait(state, wait)
     note_start(state, now)
     state.counters[pod, layout.STARTED] += 1
 
 
-@inlined
+@compiled
 def _count_end(state: State, pod: int, seconds: float, fate: int) -> None:
     bucket = np.searchsorted(layout.BOUNDS, seconds)
     state.counters[pod, layout.COMPLETED] += 1
@@ -170,7 +170,7 @@ def _leave_lane(state: State, pod: int, now: float) -> None:
             _count_start(state, pod, np.float64(state.wait[request]), now)
 
 
-@inlined
+@compiled
 def start_run(state: State, pod: int, request: int, now: float) -> None:
     """Give the request a worker of the pod."""
     start_request(
@@ -215,7 +215,7 @@ def start_request(state: State, pod: int, request: int, now: float, in_lane: boo
         plan(state, pod)
 
 
-@inlined
+@compiled
 def reply_to(state: State, pod: int, slot: int, now: float) -> None:
     """End the provider call of the run."""
     outcome = state.slot_ints[pod, slot, layout.OUTCOME]
@@ -272,7 +272,7 @@ def _abandon(state: State, pod: int, now: float) -> None:
     end_run(state, pod, slot, now, layout.ABANDONED)
 
 
-@inlined
+@compiled
 def _to_peak(state: State, pod: int, slot: int) -> None:
     """Raise the memory of the run to its peak."""
     more = state.peak[state.slot_ints[pod, slot, layout.REQUEST]] - state.slot_mem[pod, slot]
@@ -281,7 +281,7 @@ def _to_peak(state: State, pod: int, slot: int) -> None:
     state.pods[pod, layout.MEM] += more
 
 
-@inlined
+@compiled
 def _from_peak(state: State, pod: int, slot: int) -> None:
     """Lower the memory of the run to its usual level."""
     state.slot_times[pod, slot, layout.PEAK_OFF] = np.inf
@@ -289,7 +289,7 @@ def _from_peak(state: State, pod: int, slot: int) -> None:
     state.slot_mem[pod, slot] = state.constants[layout.MEM_RUN]
 
 
-@inlined
+@compiled
 def _next_in_pod(state: State, pod: int, now: float) -> tuple[int, int]:
     """Advance the pod's clock to its next event, and return the run and the kind of that event."""
     pass_time(state, pod, now)
@@ -306,7 +306,7 @@ def _next_in_pod(state: State, pod: int, now: float) -> tuple[int, int]:
     return run, kind
 
 
-@inlined
+@compiled
 def _run_event(state: State, pod: int, now: float) -> None:
     """Process the next event of the pod's runs."""
     slot, kind = _next_in_pod(state, pod, now)
@@ -328,7 +328,7 @@ def _run_event(state: State, pod: int, now: float) -> None:
         )
 
 
-@inlined
+@compiled
 def pod_event(state: State, pod: int, now: float) -> None:
     """Process the pod's event that is due at `now`."""
     if state.pod_ints[pod, layout.STATUS] == layout.STARTING:

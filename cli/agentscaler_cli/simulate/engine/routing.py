@@ -7,7 +7,7 @@ import numpy as np
 from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import admits
 from agentscaler_cli.simulate.engine.caches import holds
-from agentscaler_cli.simulate.engine.compiled import compiled, inlined
+from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.draws import next_draw, pod_draw, request_draw
 from agentscaler_cli.simulate.engine.lane import runs_in
 from agentscaler_cli.simulate.engine.state import State
@@ -16,7 +16,7 @@ NO_POD, REJECT = -1, -2
 """Results of `route` that are not pods: the run has to wait, or a circuit breaker rejects it."""
 
 
-@inlined
+@compiled
 def _least_loaded(state: State, now: float, queued: bool) -> int:
     """Return the least loaded pod that can start a run now. With `queued`, a pod without a free worker qualifies."""
     best = NO_POD
@@ -38,7 +38,7 @@ def _least_loaded(state: State, now: float, queued: bool) -> int:
     return REJECT if best == NO_POD and ready and not admitting else best
 
 
-@inlined
+@compiled
 def ready_pods(state: State) -> int:
     """Count the pods that receive runs."""
     ready = 0
@@ -47,7 +47,7 @@ def ready_pods(state: State) -> int:
     return ready
 
 
-@inlined
+@compiled
 def _random_ready(state: State, uniform: float) -> int:
     """Return the ready pod that a uniform draw selects."""
     skip = int(uniform * ready_pods(state))
@@ -59,7 +59,7 @@ def _random_ready(state: State, uniform: float) -> int:
     return NO_POD
 
 
-@inlined
+@compiled
 def _scout(state: State, now: float) -> int:
     """Return the ready pod that tries a higher concurrency. It is drawn again in each horizon."""
     turn = 1 + int(now / state.world[layout.HORIZON])
@@ -92,7 +92,7 @@ def _among_peers(state: State, least: int, request: int, now: float) -> int:
     return chosen
 
 
-@inlined
+@compiled
 def _connection(state: State, request: int) -> int:
     """Return the keep-alive connection that carries the request."""
     return int(request_draw(state, request) * len(state.connections))
@@ -108,7 +108,7 @@ def _connected_pod(state: State, request: int) -> int:
     return int(state.connections[connection])
 
 
-@inlined
+@compiled
 def close_if_queued(state: State, pod: int, request: int) -> None:
     """Answer the request with `Connection: close` if the gate of the pod has a queue and is configured to do so."""
     if (
@@ -138,7 +138,7 @@ def _session_pod(state: State, default: int, request: int, now: float) -> int:
     return default
 
 
-@inlined
+@compiled
 def receiving_pod(state: State, request: int, now: float) -> int:
     """Return the pod whose gate receives the request from the load balancer, `NO_POD` or `REJECT`."""
     if state.constants[layout.ROUTING] == layout.ROUTE_LEAST_LOADED:
@@ -150,7 +150,7 @@ def receiving_pod(state: State, request: int, now: float) -> int:
     )
 
 
-@inlined
+@compiled
 def route(state: State, request: int, now: float) -> int:
     """Return the pod for the request, `NO_POD` or `REJECT`."""
     routing = state.constants[layout.ROUTING]

@@ -27,7 +27,7 @@ def chooses_interpreter(requests: int) -> bool:
     if execution is Execution.COMPILE:
         print(
             f"Compiling the simulator's kernel, because this command simulates about {requests:,} requests. "
-            "That takes a few minutes. Later commands reuse the result.",
+            "That takes about a minute. Later commands reuse the result.",
             file=sys.stderr,
         )
     return execution is Execution.INTERPRET
@@ -80,7 +80,7 @@ def bar(total: int) -> Iterator[Bar]:
 
 @contextmanager
 def _printing_lines(shown: Bar) -> Iterator[None]:
-    """Print the progress at intervals. A thread does that, because a compilation blocks the caller for minutes."""
+    """Print the progress at intervals. A thread does that, because a compilation blocks the caller."""
     ended = threading.Event()
 
     def print_lines() -> None:
