@@ -171,7 +171,7 @@ class _TextLoader(yaml.SafeLoader):
         """Return the value of each document."""
         values = []
         while self.check_data():  # type: ignore[no-untyped-call]
-            values.append(self.get_data())  # type: ignore[no-untyped-call]
+            values.append(self.get_data())
         return values
 
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:

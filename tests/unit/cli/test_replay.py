@@ -140,3 +140,9 @@ def test_a_log_that_jq_has_indented_is_read() -> None:
     result = invoke(json.dumps({"record": to_json(record())}, indent=2) * 2, "-o", "json")
     assert result.stdout == json.dumps(json.loads(result.stdout), indent=2) + "\n"
     assert len(json.loads(result.stdout)) == 2
+
+
+def test_a_damaged_record_in_a_log_is_reported() -> None:
+    line = json.dumps({"record": to_json(record())})
+    result = invoke(f"{line}\n{line[:-9]}\n")
+    assert (result.exit_code, result.stderr.count("Warning: skipping a record")) == (0, 1)

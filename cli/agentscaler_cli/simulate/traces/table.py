@@ -134,9 +134,7 @@ def parse_table(file: str, lines: Iterator[str], exports: Iterable[Export] = ())
     numbers, characters = array("q"), 0
     for line, row in rows:
         if len(row) != len(header):
-            problem = f"the header has {counted(len(header), 'column')}, but this row has {len(row)}"
-            remedy = f"complete the row, quote cells that contain commas, or remove row {header_line} if it is a title"
-            raise TraceError(file, line, problem, remedy)
+            raise _misfit(file, line, len(row), header_line, header)
         if export is None or row[places[export.key]] == export.value:
             numbers.append(line)
             for place, cells in kept:
@@ -210,6 +208,13 @@ def _rows(file: str, lines: Iterable[tuple[int, str]], separator: str) -> Iterat
                 yield number, row
     except csv.Error as error:
         raise TraceError(file, number, f"the file is not valid CSV ({error})", "save it as CSV") from None
+
+
+def _misfit(file: str, line: int, cells: int, header_line: int, header: Sequence[str]) -> TraceError:
+    problem = f"the header has {counted(len(header), 'column')}, but this row has {cells}"
+    if any(TIME_NAMES.fullmatch(column_key(name)) for name in header):
+        return TraceError(file, line, problem, "complete the row or remove it, and quote cells that contain commas")
+    return TraceError(file, line, problem, f"remove row {header_line} if it is a title, or else complete this row")
 
 
 def _long_row(file: str, line: int) -> TraceError:
