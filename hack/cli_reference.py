@@ -10,11 +10,9 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Any, Final
 
-from typer.main import get_command
-
-from agentscaler_cli.commands import app
+from agentscaler_cli.commands import COMMANDS, load
 from agentscaler_gate.flags import build_parser
-from hack import markdown
+from hack import cli_limits, markdown
 
 _INTRODUCTION: Final = """\
 The [Python package](../getting-started/install.md) installs the command `agentscaler`, which also works as
@@ -23,8 +21,7 @@ The [Python package](../getting-started/install.md) installs the command `agents
 
 def generate() -> str:
     """Return the text of the page."""
-    group: Any = get_command(app)
-    commands = {name: command for name, command in sorted(group.commands.items()) if not command.hidden}
+    commands = {name: load(name) for name in sorted(COMMANDS)}
     # The gate parses its options with argparse, which needs less memory than typer.
     tables = {
         name: list(_argparse_rows(build_parser()) if name == "gate" else _typer_rows(command))
@@ -43,7 +40,7 @@ def generate() -> str:
             markdown.wrap(f"[Shared options](#shared-options): {flags}.") if flags else "",
             markdown.paragraphs(command.epilog or ""),
         ]
-    return markdown.page("Command line", "the definitions of the commands", blocks)
+    return markdown.page("Command line", "the definitions of the commands", [*blocks, *cli_limits.blocks()])
 
 
 def _list(rows: list[tuple[str, str]]) -> str:
