@@ -118,6 +118,7 @@ nav:
       - benchmarks/gate-limits.md
       - benchmarks/scale.md
       - benchmarks/wake.md
+      - benchmarks/commands.md
   - For maintainers:
       - development/architecture.md
       - development/recipes.md

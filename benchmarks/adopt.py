@@ -41,13 +41,13 @@ def main() -> None:
     with ControlPlane() as cluster, Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
         for count in options.pods:
             namespace = f"pods-{count}"
-            series = _write_samples(prometheus, namespace, _create_pods(cluster, namespace, count))
+            series = write_samples(prometheus, namespace, create_pods(cluster, namespace, count))
             seconds = [_run(cluster, prometheus, namespace) for _ in range(options.runs)]
             times = " | ".join(f"{each:.1f} s" for each in (statistics.median(seconds), max(seconds), TARGET_SECONDS))
             print(f"| {count} | {series} | {times} |", flush=True)
 
 
-def _create_pods(cluster: ControlPlane, namespace: str, count: int) -> list[str]:
+def create_pods(cluster: ControlPlane, namespace: str, count: int) -> list[str]:
     cluster.kubectl("create", "namespace", namespace)
     labels = {"app": NAME}
     container = {"name": NAME, "image": "web:1", "ports": [{"name": "http", "containerPort": 8000}]}
@@ -63,7 +63,7 @@ def _create_pods(cluster: ControlPlane, namespace: str, count: int) -> list[str]
     return [each["metadata"]["name"] for each in cluster.get(PODS.path(namespace))["items"]]
 
 
-def _write_samples(prometheus: Prometheus, namespace: str, pods: list[str]) -> int:
+def write_samples(prometheus: Prometheus, namespace: str, pods: list[str]) -> int:
     """Give every pod recent samples, and return the number of series."""
     now = round(time.time())
     times = range(now - (SCRAPES - 1) * SCRAPE_SECONDS, now + 1, SCRAPE_SECONDS)
@@ -90,10 +90,14 @@ def _histogram(name: str, labels: str) -> Iterator[str]:
     yield from (f"{name}{part}{{{labels}}}" for part in ("_sum", "_count"))
 
 
+def arguments(cluster: ControlPlane, prometheus: Prometheus, namespace: str) -> list[str]:
+    """Return the arguments of the command line."""
+    return ["adopt", f"{namespace}/{NAME}", f"--prometheus={prometheus.url}", f"--kubeconfig={cluster.kubeconfig}"]
+
+
 def _run(cluster: ControlPlane, prometheus: Prometheus, namespace: str) -> float:
     """Return the seconds of one run, which must have found the exporter."""
-    options = (f"--prometheus={prometheus.url}", f"--kubeconfig={cluster.kubeconfig}")
-    command = [sys.executable, "-m", "agentscaler", "adopt", f"{namespace}/{NAME}", *options]
+    command = [sys.executable, "-m", "agentscaler", *arguments(cluster, prometheus, namespace)]
     started = time.monotonic()
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     seconds = time.monotonic() - started

@@ -43,7 +43,7 @@ from agentscaler_cli.commands import app
 app()
 """
 """Runs the command line, and prints its peak memory in KiB. `ru_maxrss` would include that of this process."""
-_OBJECT: Final = {
+OBJECT: Final = {
     "apiVersion": "agentscaler.dev/v1alpha1",
     "kind": "AgentDeployment",
     "metadata": {"name": "web", "namespace": "default"},
@@ -115,25 +115,26 @@ def _service_samples(day: int, started_at: int) -> Iterator[str]:
             yield from (f"{series} {rate * second} {started_at + second}" for series, rate in rates.items())
 
 
+def backfill(prometheus: Prometheus, counts: list[Counts]) -> None:
+    """Write the record of a dry run that ends now."""
+    started_at = int(time.time()) - len(counts)
+    for day in range(len(counts) // DAY_SECONDS):
+        samples = [*_operator_samples(day, counts, started_at), *_service_samples(day, started_at)]
+        prometheus.backfill("\n".join(samples))
+
+
+def arguments(days: int, cluster: ControlPlane, prometheus: Prometheus) -> list[str]:
+    """Return the arguments of the command line."""
+    servers = [f"--prometheus={prometheus.url}", f"--kubeconfig={cluster.kubeconfig}"]
+    return ["compare", "web", f"--scrape-seconds={SCRAPE_SECONDS}", f"--since={days}d", *servers]
+
+
 def measure(days: int, cluster: ControlPlane, report: Path | None) -> Measurement:
     """Backfill a new Prometheus, and run the command once."""
     counts = true_counts(days)
     with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
-        started_at = int(time.time()) - len(counts)
-        for day in range(days):
-            prometheus.backfill(
-                "\n".join([*_operator_samples(day, counts, started_at), *_service_samples(day, started_at)])
-            )
-        options = [f"--since={days}d", f"--prometheus={prometheus.url}", f"--kubeconfig={cluster.kubeconfig}"]
-        argv = [
-            sys.executable,
-            "-c",
-            _MEASURED_COMMAND,
-            "compare",
-            "web",
-            f"--scrape-seconds={SCRAPE_SECONDS}",
-            *options,
-        ]
+        backfill(prometheus, counts)
+        argv = [sys.executable, "-c", _MEASURED_COMMAND, *arguments(days, cluster, prometheus)]
         before = os.times()
         done = subprocess.run([*argv, "--output=json"], capture_output=True, text=True, check=False)
         after = os.times()
@@ -167,7 +168,7 @@ def main() -> None:
     results = []
     with ControlPlane() as cluster:
         cluster.install_crds()
-        cluster.apply(_OBJECT)
+        cluster.apply(OBJECT)
         for days in options.days:
             result = measure(days, cluster, options.report)
             results.append(asdict(result))
