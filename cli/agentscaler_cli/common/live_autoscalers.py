@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from typing import Any, Final
 
+from agentscaler.api.crd import API_VERSION
 from agentscaler.files.manifest_objects import at, name_of, title
 from agentscaler.files.yaml_files import objects_in
 from agentscaler.kube.client.errors import NotFound
 from agentscaler_cli.adopt.convert import convert, keda_owner, without_autoscaler
 from agentscaler_cli.adopt.draft import Body, Draft
+from agentscaler_cli.adopt.notes import Note
 from agentscaler_cli.common.cluster import CliError, Cluster
 
 _AUTOSCALERS: Final = (("keda.sh/v1alpha1", "scaledobjects"), ("autoscaling/v2", "horizontalpodautoscalers"))
@@ -39,6 +41,17 @@ def convert_workload(cluster: Cluster, workload: Body) -> Draft:
     found = _scaling(_autoscalers(cluster, workload["metadata"]["namespace"]), name_of(workload))
     of_workload = [each for each in found if at(each, "spec", "scaleTargetRef", "kind") in {None, workload["kind"]}]
     return convert(of_workload)[0] if of_workload else without_autoscaler(workload)
+
+
+def warn_if_adopted(cluster: Cluster, draft: Draft) -> None:
+    """Say so if applying the draft would replace an AgentDeployment, which may be what scales the workload by now."""
+    name, namespace = draft.metadata["name"], draft.metadata.get("namespace") or cluster.namespace
+    if _get(cluster, API_VERSION, namespace, f"agentdeployments/{name}"):
+        warning = (
+            f"Warning: AgentDeployment {namespace}/{name} exists. Applying this file would replace its spec, and start "
+            "a dry run. If it scales the workload, copy only the fields that you need."
+        )
+        draft.preface = (Note(warning), *draft.preface)
 
 
 def _autoscalers(cluster: Cluster, place: str) -> list[Body]:

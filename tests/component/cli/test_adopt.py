@@ -69,6 +69,9 @@ def test_deployment_without_an_autoscaler_keeps_its_count_as_minimum(cluster: Co
     result = adopt(cluster, f"{namespace}/web")
     assert accepted(cluster, result)
     assert documents(result.stdout)[0]["spec"]["tuning"]["replicas"] == {"mode": "Recommend", "min": 3}
+    assert "would replace its spec" not in result.stderr
+    cluster.kubectl("create", "-f", "-", input=result.stdout)
+    assert "would replace its spec" in adopt(cluster, f"{namespace}/web").stderr
 
 
 def test_missing_permission_is_named(cluster: ControlPlane, namespace: str) -> None:

@@ -67,7 +67,7 @@ def adopt(
         place, workload = _place_and_name(name, namespace) if name else ("", "")
         if name or finds_input:
             # These imports would double the time of `adopt -f`, which needs none of them.
-            from agentscaler_cli.common.live_autoscalers import convert_named  # noqa: PLC0415
+            from agentscaler_cli.common.live_autoscalers import convert_named, warn_if_adopted  # noqa: PLC0415
             from agentscaler_cli.common.trial_recording import recording_warning  # noqa: PLC0415
             from agentscaler_cli.subcommands.adoption.find_input import add_input  # noqa: PLC0415
 
@@ -75,6 +75,8 @@ def adopt(
                 drafts = drafts or convert_named(cluster, place or cluster.namespace, workload)
                 for draft in drafts if finds_input else ():
                     add_input(cluster, draft, prometheus, config)
+                for draft in drafts:
+                    warn_if_adopted(cluster, draft)
                 not_recorded = recording_warning(cluster)
     except AdoptError as error:
         fail(CliError(printable(str(error)), exit_code=2))
