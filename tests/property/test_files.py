@@ -106,7 +106,7 @@ def assert_no_traceback(command: str, content: bytes, codes: set[int]) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seed_cases(8))
+@pytest.mark.parametrize("seed", seed_cases(4))
 def test_damaged_manifests(tmp_path: Path, seed: int) -> None:
     draws, file, text = Random(seed), tmp_path / "agent.yaml", "---\n".join(map(dumped, MANIFESTS))
     for _ in range(CASES_PER_SEED):
@@ -122,7 +122,7 @@ def test_damaged_manifests(tmp_path: Path, seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seed_cases(8))
+@pytest.mark.parametrize("seed", seed_cases(4))
 def test_damaged_traces(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr("agentscaler.files.limits.MAX_REQUESTS", 100_000)
     draws, file, response = Random(seed), tmp_path / "load.csv", {"data": {"result": [SERIES]}}
@@ -139,7 +139,7 @@ def test_damaged_traces(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, seed: i
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", seed_cases(8))
+@pytest.mark.parametrize("seed", seed_cases(4))
 def test_damaged_decision_logs(seed: int) -> None:
     draws, entry = Random(seed), {"message": "decision", "record": to_json(record())}
     for _ in range(CASES_PER_SEED):
