@@ -68,7 +68,9 @@ class Admin:
         """Route a request by its path."""
         match request.path:
             case "/metrics":
-                return web.Response(body=self._runtime.render_metrics(), headers={"Content-Type": CONTENT_TYPE})
+                names = request.query.getall("name[]", None)  # as in Prometheus's client libraries
+                body = self._runtime.metrics.render_only(names) if names else self._runtime.render_metrics()
+                return web.Response(body=body, headers={"Content-Type": CONTENT_TYPE})
             case "/livez":
                 return web.Response(text="ok\n")
             case "/readyz":

@@ -165,8 +165,8 @@ class SharingProxy:
             if may_move_early and group.early_offers.hold_worker(exchange.client):
                 grant = await group.early_offers.search(exchange.client, exchange.route)
                 waited_seconds = time.monotonic() - arrived_at
-                keeps_local_worker = grant is None
-                admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, reserved=keeps_local_worker)
+                self._runtime.metrics.arrivals.inc()  # a peer does not count a run for which it has granted a worker
+                admission = admission._replace(waited_seconds=waited_seconds, reserved=grant is None, is_counted=True)
             while True:
                 if grant is None:
                     with suppress(HandedOverError), group.obligations.local_run():
@@ -181,7 +181,9 @@ class SharingProxy:
                 # The run has not reached the peer, and returns to its place in this pod's queue.
                 grant = None
                 waited_seconds = time.monotonic() - arrived_at
-                admission = Admission(waited_seconds, movable, on_hand_over=remember_grant, returning=True)
+                admission = Admission(
+                    waited_seconds, movable, on_hand_over=remember_grant, returning=True, is_counted=True
+                )
         finally:
             # If the client has disconnected before the peer responded, the peer may not have used the grant. Release
             # it, so that the peer's worker does not stay reserved.
@@ -216,5 +218,5 @@ class SharingProxy:
                 self._sessions.requests.labels("forwarded").inc()
         is_own_error = isinstance(result, web.Response)  # a response of the peer is streamed, and has another class
         if exchange.is_run and is_own_error:  # no peer has counted this run
-            self._runtime.metrics.count_run("error", time.monotonic() - arrived_at)
+            self._runtime.metrics.count_run("error", time.monotonic() - arrived_at, forwarded.waited_seconds)
         return close_if_draining(self._runtime, result)

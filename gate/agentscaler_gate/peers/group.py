@@ -237,7 +237,9 @@ class Group:
         The caller must pass the result to `Runtime.run` without delay, because nothing else releases that worker.
         """
         self.metrics.runs.labels("received").inc()
-        return Admission(forwarded.waited_seconds, reserved=self._reservations.claim(forwarded.ticket))
+        is_reserved = self._reservations.claim(forwarded.ticket)
+        # Without a ticket, the run belongs to a session of this pod, and the first gate has only passed it on.
+        return Admission(forwarded.waited_seconds, reserved=is_reserved, is_counted=bool(forwarded.ticket))
 
     async def wait_drained(self) -> None:
         """Wait until a drain has ended the runs of this pod, its forwarded runs and the use of its sessions."""

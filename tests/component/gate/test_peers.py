@@ -46,9 +46,22 @@ async def test_a_queued_run_moves_to_a_free_peer_unchanged_and_counts_once(stage
     assert (await a.value(SUCCESSES), await a.value('agent_requests_total{status="error"}')) == (1, 0)
     assert (await a.value("agent_queue_wait_seconds_count"), await b.value("agent_queue_wait_seconds_count")) == (2, 2)
     assert await b.value("agent_queue_wait_seconds_sum") >= 0.3
+    assert (await a.value("agent_arrivals_total"), await b.value("agent_arrivals_total")) == (3, 1)
+    durations = await b.value('agent_request_duration_seconds_sum{status="success"}')
+    waits = await b.value("agent_queue_wait_seconds_sum")
+    assert await b.value("agent_run_seconds_total") == pytest.approx(durations - waits, abs=0.05)
     await a.reaches('agent_peer_runs_total{direction="sent"}', 1)
     assert await b.value('agent_peer_runs_total{direction="received"}') == 1
     assert {each.method for each in a.agent.seen + b.agent.seen} == {"POST"}  # no call has reached an agent
+
+
+async def test_a_scrape_can_ask_for_the_load_alone(stage: PeerGates) -> None:
+    a, _ = await stage.group("ab")
+    await a.occupy()
+    names = [("name[]", name) for name in ("agent_arrivals_total", "agent_inflight_requests", "agent_queue_depth")]
+    async with stage.client.get(f"{a.admin_url}/metrics", params=names) as response:
+        series = [line for line in (await response.text()).splitlines() if not line.startswith("#")]
+    assert sorted(series) == ["agent_arrivals_total 1.0", "agent_inflight_requests 1.0", "agent_queue_depth 0.0"]
 
 
 async def test_a_burst_at_one_gate_uses_all_pods_within_their_limits(stage: PeerGates) -> None:

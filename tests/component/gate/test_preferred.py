@@ -47,6 +47,9 @@ async def test_new_runs_move_to_a_peer_only_while_it_is_below_the_preferred_numb
     assert [each.text for each in await asyncio.gather(*runs)] == ["a", "a"]
     await a.reaches("agent_inflight_requests", 0)
     assert b.agent.most == 1
+    # Each run has arrived once, wherever it was served. The one that was rejected at once has not.
+    started = [await each.value("agent_queue_wait_seconds_count") for each in (a, b)]
+    assert await a.value("agent_arrivals_total") + await b.value("agent_arrivals_total") == sum(started)
 
 
 @pytest.mark.clock("real")

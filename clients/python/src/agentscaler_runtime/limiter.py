@@ -130,6 +130,7 @@ class WorkerLimiter:
         may_pass = timed is not None and not admission.reserved and self.lane.admits(timed.kind)
         is_quick = may_pass and timed is not None and timed.kind.is_quick
         if admission.reserved or (not is_quick and self.reserve(admission.route, admission.client)):
+            self._count_arrival(admission)
             self._becomes_run(admission, admission.waited_seconds)
             return admission.waited_seconds
         turn = asyncio.get_running_loop().create_future()
@@ -175,6 +176,7 @@ class WorkerLimiter:
         self._start_above_limit()
         self.queue.count(client, 1)
         if starts_run:
+            self._metrics.arrivals.inc()
             self._metrics.queue_wait.observe(0.0)
 
     def start_early(self, waiter: Waiter, *, in_turn: bool = True) -> None:
@@ -288,6 +290,8 @@ class WorkerLimiter:
                 raise RejectedError(RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
             self.refuse(displaced, RejectReason.QUEUE_FULL, _RETRY_QUEUE_FULL_SECONDS)
         self.queue.add(waiter)
+        if waiter.is_run:
+            self._count_arrival(admission)
         if admission.timed is not None:
             self.lane.move(admission.timed, Phase.WAITING)
         self._metrics.refresh()
@@ -322,7 +326,15 @@ class WorkerLimiter:
         if admission.timed is None or not admission.timed.was_run:  # an upload becomes a run twice
             self._metrics.queue_wait.observe(waited_seconds)
         if admission.timed is not None:
+            self._count_arrival(admission)  # it has been no run until now, unless it has waited as one
             admission.timed.was_run = True
+
+    def _count_arrival(self, admission: Admission) -> None:
+        timed = admission.timed
+        if not admission.is_counted and (timed is None or not timed.is_counted):
+            self._metrics.arrivals.inc()
+        if timed is not None:
+            timed.is_counted = True
 
     def _leave(self, admission: Admission) -> None:
         is_run = admission.timed is None or admission.timed.phase is Phase.RUNNING

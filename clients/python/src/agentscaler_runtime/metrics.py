@@ -77,6 +77,10 @@ class Metrics:
             buckets=BUCKETS_SECONDS,
             registry=self.registry,
         )
+        self.arrivals = self._counter(
+            "agent_arrivals", "Runs that have started or joined the queue. A run that moves to another pod counts once."
+        )
+        self.run_seconds = self._counter("agent_run_seconds", "Summed duration of completed runs, without queue waits.")
         self.quick_requests = self._counter(
             "agent_quick_requests", "Requests that passed the runs and ended without becoming one, by status.", "status"
         )
@@ -126,8 +130,9 @@ class Metrics:
         """The counter of MCP's refusals. Only the gate and the middleware read responses, so only they create it."""
         return self._counter("agent_tool_errors", "MCP results with isError that do not count as failures.")
 
-    def count_run(self, status: str, seconds: float) -> None:
-        """Record a completed run, whose status is `success` or `error`."""
+    def count_run(self, status: str, seconds: float, waited_seconds: float = 0.0) -> None:
+        """Record a completed run, whose status is `success` or `error`. `seconds` includes its wait in the queue."""
+        self.run_seconds.inc(max(seconds - waited_seconds, 0.0))
         requests, duration = self._runs[status]
         requests.inc()
         duration.observe(seconds)
@@ -177,6 +182,10 @@ class Metrics:
         MultiProcessCollector(together, str(self._shared))  # type: ignore[no-untyped-call]  # theirs
         with self._shared_cohorts.reading():
             return generate_latest(together)
+
+    def render_only(self, names: Iterable[str]) -> bytes:
+        """Return the response body for a scrape of some series of this process. It does not compute the others."""
+        return generate_latest(self.registry.restricted_registry(names))
 
     def _share_process_metrics(self) -> None:
         """Export CPU and memory summed over all processes. The client library measures only one."""

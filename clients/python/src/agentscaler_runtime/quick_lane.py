@@ -64,6 +64,7 @@ class Timed:
         started_at: When the agent began to execute it.
         is_guess: Whether it got a place although its kind was not known to be quick.
         was_run: Whether it has been a run. It then counts in the metrics of runs.
+        is_counted: Whether its arrival as a run has been counted.
     """
 
     lane: "QuickLane"
@@ -75,6 +76,7 @@ class Timed:
     started_at: float = 0.0
     is_guess: bool = False
     was_run: bool = False
+    is_counted: bool = False
 
     @property
     def expects_place(self) -> bool:

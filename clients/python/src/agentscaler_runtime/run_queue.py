@@ -25,6 +25,7 @@ class Admission(NamedTuple):
         client: The client that has sent the run, for a fair queue. Empty if that is unknown.
         context: What the proxy knows about the run. The queue does not read it.
         timed: Set if the request may pass the runs, provided that it is quick.
+        is_counted: Whether its arrival has been counted already, here or in another pod.
     """
 
     waited_seconds: float = 0.0
@@ -36,6 +37,7 @@ class Admission(NamedTuple):
     client: str = ""
     context: object = None
     timed: Timed | None = None
+    is_counted: bool = False
 
     def of_run(self, route: str, client: str, context: object, timed: Timed | None = None) -> "Admission":
         """Return this admission with what the proxy knows about one run."""

@@ -333,7 +333,7 @@ class Runtime:
             if admission is ORDINARY:
                 self._limiter.lane.own_runs.remove(arrived_at + wait_seconds)
             if not run.is_quick:
-                self.metrics.count_run(status, time.monotonic() - arrived_at - run.idle_seconds)
+                self.metrics.count_run(status, time.monotonic() - arrived_at - run.idle_seconds, wait_seconds)
             else:
                 self.metrics.quick_requests.labels(status).inc()
             admitted = admitted._replace(at=admitted.at + run.idle_seconds)
@@ -374,6 +374,7 @@ class Runtime:
 
     def observe_run(self) -> ObservedRun:
         """Start to measure a run that a proxy does not limit. It delays neither other runs nor `wait_drained`."""
+        self.metrics.arrivals.inc()
         self.metrics.queue_wait.observe(0.0)
         return ObservedRun(self.metrics, self._observed_runs, self._running_elsewhere)
 
