@@ -797,7 +797,8 @@ spec:
                     maximum: 300
                     minimum: 5
                     type: integer
-                    description: 'Time between scaling decisions, in seconds. Effective default: 15.'
+                    description: 'Time between scaling decisions, in seconds. Effective default: 15, and 5 during a burst
+                      if the pods have a gate or use the Python runtime.'
                   replicas:
                     description: Autoscaling of the replica count.
                     type: object

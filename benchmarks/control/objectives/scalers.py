@@ -127,7 +127,7 @@ class PlainOperator(Agentscaler):
     """The operator. The collector's own code turns the query results into signals."""
 
     def __init__(self, agent: PlainAgent, policy: Policy) -> None:
-        super().__init__(policy, keep=True)
+        super().__init__(policy, keep=True, counts_arrivals=False)
         latency, server = policy.objectives.latency, Server(name="default", url="http://prometheus")
         request = SignalRequest(
             uid="agent",

@@ -47,5 +47,18 @@ spec:
     - port: agentscaler
       path: /metrics
       interval: {{ .interval | quote }}
+    {{- if and .loadInterval (ne .loadInterval .interval) }}
+    {{- $load := list "agent_arrivals_total" "agent_inflight_requests" "agent_queue_depth" }}
+      metricRelabelings:
+        - {action: drop, sourceLabels: [__name__], regex: {{ join "|" $load | quote }}}
+    - port: agentscaler
+      path: /metrics
+      params: {"name[]": {{ toJson $load }}}
+      interval: {{ .loadInterval | quote }}
+      relabelings: # two targets with the same labels would write the same `up` series
+        - {action: replace, sourceLabels: [job], targetLabel: job, replacement: "${1}-load"}
+      metricRelabelings: # a gate of release 0.7.0 ignores the parameter
+        - {action: keep, sourceLabels: [__name__], regex: {{ join "|" $load | quote }}}
+    {{- end }}
 {{- end }}
 {{- end }}

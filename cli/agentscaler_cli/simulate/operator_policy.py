@@ -7,12 +7,13 @@ from math import inf, isnan
 
 import numpy as np
 
-from agentscaler.catalog.signals import CATALOGUE
+from agentscaler.catalog.signals import CATALOGUE, MAX_WAIT_SHARE
 from agentscaler.core.decide import decide
 from agentscaler.core.estimators.concurrency.capacity import lowest_ceiling
+from agentscaler.core.estimators.demand.arrivals import RECENT_WINDOW_SECONDS, is_decision_urgent
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 from agentscaler.core.model.decision import Decision
-from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.observation import RATE_SECONDS, Health, Observation, Signal, SignalName
 from agentscaler.core.model.open_calls import CallLevel
 from agentscaler.core.model.policy import (
     BreakerPolicy,
@@ -31,6 +32,7 @@ from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler.core.model.target import Pod, Target
 from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.call_sequence import CALL_MEDIAN_SECONDS
+from agentscaler_cli.simulate.engine.load_scrapes import LoadScrapes
 from agentscaler_cli.simulate.engine.model import MEGABYTE, RESILIENCE4J, Variant, Workers
 from agentscaler_cli.simulate.engine.scrape import COUNTERS, View
 from agentscaler_cli.simulate.engine.state import Floats
@@ -112,6 +114,8 @@ class Agentscaler:
     """Adds an objective for the 95th percentile of latency to the policy."""
     counts_cohorts: bool = True
     """Whether the pods export the cohort counters."""
+    counts_arrivals: bool = True
+    """Whether pods with those counters also count their arrivals and their runs' own time, as the gate does."""
     first_ceiling_seconds: float | None = field(default=None, init=False)
 
     def begin(self, variant: Variant, replicas: int) -> None:
@@ -180,6 +184,16 @@ class Agentscaler:
             decision.trial_runs,
         )
 
+    @property
+    def reads_arrivals(self) -> bool:
+        """Whether the pods' load is scraped with their arrivals, and more often than their other metrics."""
+        return bool(self.counts_cohorts and self.counts_arrivals)
+
+    def sees_burst(self, load: LoadScrapes) -> bool:
+        """Return whether the arrivals call for a decision before the next regular one."""
+        assert self.policy is not None
+        return is_decision_urgent(self.policy, self.state, load.arrival_rate(RECENT_WINDOW_SECONDS) or 0.0)
+
     def _read_target(self, view: View) -> Target:
         """Return the target. As in a cluster, pods are listed only while it is changing."""
         ready, old = view.ready_replicas, view.old_ready_replicas
@@ -220,11 +234,13 @@ class Agentscaler:
             fresh(name, None if value is None else value * unit)
         for name, counter, window in RATES:
             fresh(name, view.rate(counter, window))
+        if self.reads_arrivals:
+            signals |= _load_signals(view.load, self.epoch)
         fresh(SignalName.ACCEPTED_CONCURRENCY, view.gauge("accepted_concurrency") or None)
         signals |= _peer_signals(view, at) if self._has_peers else NO_PEERS
         if self.policy.cache.mode is not Mode.OFF:
             signals |= _cache_signals(view, at)
-        busy = view.gauge("in_flight")
+        busy = signals[SignalName.IN_FLIGHT].value
         if not signals[SignalName.REQUEST_RATE_60].value and busy == 0.0:
             signals[SignalName.REQUEST_RATE_60] = IDLE
         signals[SignalName.ERROR_RATIO] = self._errors(view, at)
@@ -293,15 +309,15 @@ class Agentscaler:
         started = counts.sum()
         return Signal(float(counts[within:].sum() / started), Health.FRESH, at) if started > 0 else IDLE
 
-    @staticmethod
-    def _service(view: View, at: float) -> Signal:
-        ended, total, waits = (view.rate(name, 600) for name in ("requests", "duration_sum", "wait_sum"))
-        if ended is None or total is None or waits is None:
-            return EMPTY
+    def _service(self, view: View, at: float) -> Signal:
+        """Return the run time, as the query of `signals.query.run_time` does."""
+        ended = view.rate("requests", 600)
         if not ended:
-            return IDLE
-        seconds = (total - waits) / ended
-        return Signal(seconds, Health.FRESH, at) if seconds > 0 else Signal(None, Health.INVALID)
+            return EMPTY if ended is None else IDLE
+        own, total, waits = (view.rate(name, 600) or 0.0 for name in ("run_seconds", "duration_sum", "wait_sum"))
+        if not self.reads_arrivals:
+            own = view.busy_rate(600) if waits > MAX_WAIT_SHARE * total else total - waits
+        return Signal(own / ended, Health.FRESH, at) if own > 0 else Signal(None, Health.INVALID)
 
 
 def fixed_breaker() -> Agentscaler:
@@ -314,6 +330,23 @@ def _levels(increase: Floats) -> tuple[tuple[Level, ...], float]:
     rows = increase.tolist()
     levels = tuple(Level(level, runs, logs) for level, (runs, logs, _) in zip(LEVELS, rows, strict=True) if runs)
     return levels, sum(row[layout.COHORT_SQUARES] for row in rows)
+
+
+def _load_signals(load: LoadScrapes, epoch: float) -> dict[SignalName, Signal]:
+    """Return the signals of the frequent scrapes, if there has been one."""
+    scrape = load.newest
+    if scrape is None:
+        return {}
+    values = {
+        SignalName.IN_FLIGHT: scrape.in_flight,
+        SignalName.IN_FLIGHT_MAX: scrape.in_flight_max,
+        SignalName.QUEUE_DEPTH: scrape.queue_depth,
+        SignalName.PODS_REPORTING: scrape.pods,
+        SignalName.ARRIVAL_RATE: load.arrival_rate(RECENT_WINDOW_SECONDS),
+        SignalName.ARRIVAL_RATE_60: load.arrival_rate(RATE_SECONDS),
+    }
+    at = epoch + scrape.at
+    return {name: Signal(float(value), Health.FRESH, at) for name, value in values.items() if value is not None}
 
 
 def _peer_signals(view: View, at: float) -> dict[SignalName, Signal]:

@@ -136,6 +136,7 @@ def play(
     replicas, workers = world.first_replicas, variant.model.workers
     changes: list[tuple[float, int]] = []
     worker_changes = 0
+    due = now
     while now < end:
         world.advance(now)
         if progress is not None:
@@ -153,12 +154,28 @@ def play(
         if orders.workers is not None and orders.workers != workers:
             worker_changes += 1
             workers = orders.workers
-        now += policy.interval_seconds
+        if now >= due:
+            due += policy.interval_seconds
+        now = _next_decision(world, policy, min(due, end))
     world.advance(end)
     hours = world.billed_seconds() / 3600
     world.state.world[layout.NEXT_SCRAPE] = inf
     world.advance(end + max(LAST_WAITS_SECONDS, variant.model.queue_timeout_seconds))
     return world, Actions(changes, worker_changes), hours
+
+
+def _next_decision(world: World, policy: Policy, due: float) -> float:
+    """Return `due`, or the earlier time at which a policy that reads the gates' load sees a burst."""
+    if not isinstance(policy, Agentscaler) or not policy.reads_arrivals:
+        return due
+    step = world.variant.load_scrape_seconds
+    for steps_left in reversed(range(round((due - world.now) / step))):
+        # Prometheus scrapes each pod at another moment, so the data is half an interval old on average.
+        at = due - steps_left * step
+        world.advance(at - step / 2)
+        if policy.sees_burst(world.scrape_load()):
+            return at
+    return due
 
 
 __all__ = ["RESILIENCE4J", "Breaker", "Case", "Timeline", "play", "prepare", "simulate"]

@@ -221,7 +221,8 @@ class Tuning(Model):
     """The tuned settings. An omitted setting is in mode Auto, with the bounds of the framework preset."""
 
     interval_seconds: Annotated[int, Field(ge=5, le=300)] | None = None
-    """Time between scaling decisions, in seconds. Effective default: 15."""
+    """Time between scaling decisions, in seconds. Effective default: 15, and 5 during a burst if the pods have a gate
+    or use the Python runtime."""
     replicas: Replicas | None = None
     """Autoscaling of the replica count."""
     workers: Workers | None = None

@@ -96,6 +96,8 @@ OF_GATES: Final = OF_PEERS | {
     "throttled_time",
 }
 """The fields of `Metrics` that only the gate exports, for any framework."""
+OF_RUNS: Final = frozenset({"in_flight", "requests", "duration"})
+"""The fields of `Metrics` that define what a run is."""
 OF_CONTAINERS: Final = frozenset({"memory", "cpu"})
 """The fields of `Metrics` that every process and container has."""
 
@@ -110,6 +112,10 @@ class Metrics:
     duration: Metric | None = None
     successful_duration: Metric | None = None
     queue_wait: Metric | None = None
+    arrivals: Metric | None = None
+    """Runs that have started or joined a queue."""
+    run_seconds: Metric | None = None
+    """The summed durations of the completed runs, without their waits in a queue."""
     in_flight: Metric | None = None
     queue_depth: Metric | None = None
     rejected_by_breaker: Metric | None = None

@@ -23,6 +23,8 @@ CONTRACT: Final = Metrics(
     duration=histogram("agent_request_duration_seconds"),
     successful_duration=histogram("agent_request_duration_seconds", ("status", "success")),
     queue_wait=histogram("agent_queue_wait_seconds"),
+    arrivals=counter("agent_arrivals_total"),
+    run_seconds=counter("agent_run_seconds_total"),
     in_flight=gauge("agent_inflight_requests"),
     queue_depth=gauge("agent_queue_depth"),
     rejected_by_breaker=counter("agent_rejected_total", ("reason", "breaker")),
@@ -101,6 +103,8 @@ class Source:
     """Text for the signal reference, in addition to the metric."""
 
 
+MAX_WAIT_SHARE: Final = 0.2
+"""If waits exceed this share of the durations, their difference is no longer a reliable run time."""
 _BUSIEST_POD: Final = "without a gate only: highest rate of one pod's sum of run durations"
 
 CATALOGUE: Final[Mapping[S, Source]] = {
@@ -118,7 +122,17 @@ CATALOGUE: Final[Mapping[S, Source]] = {
         "0..1", about='share of the runs in `agent_requests_total{status="error"}` over `W`; 0 if that is absent'
     ),
     S.RUN_SHARE: Source("0..1", about="share of the requests over `W` that are runs; absent if none was quick"),
-    S.SERVICE_TIME: Source("seconds", window=600, past=True, about="(sum of durations - sum of waits) / ended runs"),
+    S.SERVICE_TIME: Source(
+        "seconds",
+        window=600,
+        past=True,
+        about="`agent_run_seconds_total` / ended runs. Without that counter, it is the mean duration less the mean "
+        "wait, or the mean runs in flight / the completion rate if runs have waited for long",
+    ),
+    S.ARRIVAL_RATE: Source(
+        "1/s", about="rate of `agent_arrivals_total` over the last 10 to 15 s; absent unless all pods export it"
+    ),
+    S.ARRIVAL_RATE_60: Source("1/s", window=60, about="the same over a minute"),
     S.CACHE_HIT_RATIO: Source("0..1", window=300, about="hits / (hits + misses)"),
     S.IN_FLIGHT: Source("runs", "in_flight", query="running", past=True, about="or [derived](#derived-concurrency)"),
     S.IN_FLIGHT_MAX: Source("runs", "in_flight", "max", query="running", past=True),
@@ -208,6 +222,8 @@ def carried_by(metric: str) -> tuple[S, ...]:
 
 
 QUEUE_SIGNALS: Final = carried_by("queue_depth")
+
+ARRIVAL_SIGNALS: Final = (S.ARRIVAL_RATE, S.ARRIVAL_RATE_60)
 
 BUSIEST_POD_LOADS: Final = (S.BUSIEST_POD_LOAD_60, S.BUSIEST_POD_LOAD_300)
 """The mean concurrency of the busiest pod, over each window."""

@@ -18,6 +18,9 @@ after a restart. The object skips passes until its task ends. A pass waits only 
 object whose reads take longer is left as it is, and stays due. So does an object whose queries an overloaded pass has
 had no time for.
 
+A burst cannot wait for the object's interval. Each pass therefore begins with one cheap query for the arrivals of all
+objects that count them, and also takes those whose arrivals have risen (`Loop._look_for_bursts`).
+
 A request that a standby holds (`sleep`) cannot wait for the next pass. While an object has a standby, each of its
 events reconciles it at once, with the signals of its last pass (`Loop._urgent`). Each namespace has a rate limit for
 that.
@@ -70,6 +73,8 @@ MAX_RECONCILES_OF_NAMESPACE: Final = 48
 """The same for one namespace. Its slow files or admission webhooks then leave room for the others."""
 PATIENCE_SECONDS: Final = 2.0
 """It exceeds the reads of a busy API server, so that a new object rarely loses a pass."""
+LOOK_SECONDS: Final = 0.5
+"""How long a pass waits for the arrivals. Their query usually takes a few milliseconds."""
 
 log = logging.getLogger(__name__)
 
@@ -120,6 +125,7 @@ class Loop:
         self._wake = asyncio.Event()
         self._tasks: set[asyncio.Task[None]] = set()
         self._reads: set[asyncio.Task[None]] = set()
+        self._look: asyncio.Task[None] | None = None
         self._waiting_urgent: dict[tuple[str, bool], asyncio.Task[None]] = {}
         """By uid, and by whether a report has caused it."""
         self._urgent_limit = UrgentLimit()
@@ -164,6 +170,7 @@ class Loop:
 
     async def tick(self, now: float) -> None:
         """Run one pass over the objects that are due at `now`, in Unix seconds."""
+        await self._look_for_bursts(now)
         items = []
         for item in self._scheduler.pop_due(now):
             with self._isolated(item):
@@ -186,6 +193,13 @@ class Loop:
             self._start(self._claims.settle(now))
         if self._reporter.leftover_gates.is_due:
             self._start(self._reporter.leftover_gates.warn(now))
+
+    async def _look_for_bursts(self, now: float) -> None:
+        """Read the arrivals, so that this pass decides the objects in a burst. A slow result counts for the next."""
+        scheduler = self._scheduler
+        if scheduler.watched and (self._look is None or self._look.done()):
+            self._look = self._start(self._collector.arrivals(scheduler.watched, now, scheduler.arrivals_seen))
+            await asyncio.wait([self._look], timeout=LOOK_SECONDS)
 
     async def _pass(self, item: WorkItem, batch: Batch) -> None:
         """The task of one due object."""

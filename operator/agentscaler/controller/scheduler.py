@@ -11,6 +11,7 @@ from agentscaler.controller import tick_schedule
 from agentscaler.controller.due_queue import DueQueue
 from agentscaler.controller.status.facts import Inputs, Outcome
 from agentscaler.controller.tracked_object import TrackedObject, WorkItem
+from agentscaler.core.estimators.demand.arrivals import is_decision_urgent
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
 
@@ -49,6 +50,7 @@ class Scheduler:
 
     Attributes:
         objects: The tracked objects, by uid.
+        watched: The uids of the objects whose pods count their arrivals, and that a burst may make due early.
     """
 
     def __init__(
@@ -60,6 +62,7 @@ class Scheduler:
         manages: Callable[[AgentDeploymentRecord], bool] = lambda _: True,
     ) -> None:
         self.objects: dict[str, TrackedObject] = {}
+        self.watched: set[str] = set()
         self._store = store
         self._owns = owns
         self._manages = manages
@@ -72,7 +75,7 @@ class Scheduler:
         self._phases: dict[str, float] | None = None
         """None after an object was added or removed."""
         self._sampled_at: dict[str, float | None] = {}
-        """The time of the newest sample of each object that is due in every pass."""
+        """The time of the newest sample of each object that can be due in every pass."""
         self._now = -inf
         self._admitted: list[TrackedObject] = []
         """New objects whose first pass may not have ended."""
@@ -92,6 +95,15 @@ class Scheduler:
     def target_changed(self, uid: str) -> None:
         """Handle a watch event for a resource of an AgentDeployment. The next pass repairs it and updates status."""
         self._notified[uid] = True
+
+    def arrivals_seen(self, uid: str, rate: float) -> None:
+        """Handle an object's recent arrivals per second. In a burst, it is decided in the next pass."""
+        tracked = self.objects.get(uid)
+        if tracked is None or tracked.policy is None or tracked.state is None:
+            return
+        if is_decision_urgent(tracked.policy, tracked.state, rate):
+            tracked.is_in_burst = True
+            self._notified.setdefault(uid, False)
 
     def rescan(self) -> None:
         """Remove the objects that this process no longer owns, and enqueue those that it owns now."""
@@ -167,7 +179,12 @@ class Scheduler:
         tracked = item.tracked
         namespace = tracked.record.namespace
         sampled_at = observation.signal(SignalName.IN_FLIGHT).observed_at
-        if tracked.interval_seconds <= self._tick_seconds:
+        may_decide_early = tracked.policy is not None and tracked.policy.decides_early
+        if may_decide_early and observation.value(SignalName.ARRIVAL_RATE) is not None:
+            self.watched.add(item.uid)
+        else:
+            self.watched.discard(item.uid)
+        if tracked.interval_seconds <= self._tick_seconds or item.uid in self.watched:
             self._sampled_at[item.uid] = sampled_at
         else:
             self._sampled_at.pop(item.uid, None)
@@ -209,15 +226,17 @@ class Scheduler:
         is_decision_due = record.generation != tracked.resolved_generation or tracked.due.is_now(
             now, self._tick_seconds
         )
+        is_eager = tracked.is_starting or tracked.is_in_burst
+        tracked.is_in_burst = False
         if not is_decision_due:
-            if not (is_changing or tracked.is_starting) or not self._early_left:
+            if not (is_changing or is_eager) or not self._early_left:
                 if target_changed:
                     self._notified[uid] = True
                 self._queue.put(uid, tracked.due.at)
                 return None
             self._early_left -= 1
             # The change of a target may have removed what blocked the object.
-            is_decision_due = tracked.is_starting or (target_changed and tracked.is_unapplied)
+            is_decision_due = is_eager or (target_changed and tracked.is_unapplied)
         if is_decision_due:
             tracked.due.at = min(tracked.due.at, now)
         self._queue.put(uid, now)
@@ -239,6 +258,7 @@ class Scheduler:
     def _remove(self, uid: str) -> None:
         self._queue.discard(uid)
         self._sampled_at.pop(uid, None)
+        self.watched.discard(uid)
         tracked = self.objects.pop(uid, None)
         if tracked is None:
             return

@@ -43,6 +43,8 @@ class TrackedObject:
     """Whether its pods have changed since the last decision. A start or a restart can end before the next one."""
     is_starting: bool = False
     """Whether its first pods are running but have not reported everything."""
+    is_in_burst: bool = False
+    """Whether its arrivals call for a decision in the next pass."""
 
     # Loop
     pass_task: asyncio.Task[None] | None = None

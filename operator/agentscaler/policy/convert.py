@@ -32,12 +32,13 @@ from agentscaler.core.model.policy import (
 T = TypeVar("T")
 
 
-def to_policy(spec: AgentDeploymentSpec) -> Policy:
+def to_policy(spec: AgentDeploymentSpec, *, decides_early: bool = True) -> Policy:
     """Return the policy that `decide` uses. The spec must have its defaults filled in."""
     settings = _set(spec.tuning)
     queue_size = spec.gate.queue_size if spec.gate is not None else None
     return Policy(
         interval_seconds=_set(settings.interval_seconds),
+        decides_early=decides_early,
         window_seconds=_set(_set(spec.signals).window_seconds),
         objectives=_objectives(_set(spec.objectives)),
         replicas=_replicas(_set(settings.replicas), spec.replicas, spec.gate),

@@ -103,7 +103,9 @@ def _resolve(spec: AgentDeploymentSpec, absent: frozenset[SettingName]) -> Resol
     tuning = tuning.model_copy(update={to_snake(name): None for name in absent}) if absent else tuning
     resolved = resolved.model_copy(update={"tuning": tuning})
     effective = describe(resolved, preset.adapter, PRESETS[choices.exporter(spec)].metrics.unavailable, notes)
-    return Resolved(resolved, preset, queue.completed(to_policy(resolved), spec, preset), notes, effective, absent)
+    states_interval = spec.tuning is not None and spec.tuning.interval_seconds is not None
+    policy = to_policy(resolved, decides_early=not states_interval)
+    return Resolved(resolved, preset, queue.completed(policy, spec, preset), notes, effective, absent)
 
 
 def _with_worker_reserve(defaults: SpecDefaults, spec: AgentDeploymentSpec, preset: Preset) -> SpecDefaults:

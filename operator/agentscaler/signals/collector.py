@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import ChainMap, Counter
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import takewhile
@@ -16,6 +16,7 @@ from agentscaler.catalog.inventory import Inventory, Selection
 from agentscaler.catalog.metrics import Metric, Metrics
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
 from agentscaler.frameworks.preset import Preset
+from agentscaler.signals.arrival_reader import OnRate, read_arrivals
 from agentscaler.signals.client.errors import QueryError, UnknownServer
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.cohort_reader import CohortReader
@@ -222,6 +223,17 @@ class Collector:
         ):
             observations.update(result)
         return observations
+
+    async def arrivals(self, uids: Container[str], now: float, on_rate: OnRate) -> None:
+        """Report the recent arrival rate of those of these objects that have been collected and have arrivals."""
+        reads = []
+        for key, group in self._groups.items():
+            if group.plan is not None and self._endpoints[key.server].available:
+                requests = [member.request for uid, member in group.members.items() if uid in uids]
+                reads.append(
+                    read_arrivals(self._sides[key.server], group.plan, requests, now - key.delay_seconds, on_rate)
+                )
+        await asyncio.gather(*reads)
 
     async def history(
         self,

@@ -244,13 +244,15 @@ def objects_query(metrics: Metrics, dialect: Dialect) -> str:
     """Build the query for the scrape interval of each object.
 
     It measures the metrics that carry demand, because pushed metrics have no `up` series and a pod may have further
-    targets with other intervals. The fastest target of a pod counts, and then the slowest pod.
+    targets with other intervals. The counters come first, because the windows of their rates depend on the result, and
+    a gate's runs in flight are scraped more often. The fastest target of a pod counts, and then the slowest pod.
     """
-    sources = [metric for each in metrics.chain for metric in (each.in_flight, each.requests) if metric]
-    exported = " or ".join(dialect.sample_time(metric) for metric in dict.fromkeys(sources))
+    counters = dict.fromkeys(each.requests for each in metrics.chain if each.requests)
+    gauges = dict.fromkeys(each.in_flight for each in metrics.chain if each.in_flight)
+    sample_times = (" or ".join(map(dialect.sample_time, sources)) for sources in (counters, gauges, [UP]))
     by_object = (
         dialect.per_object("max", dialect.per_pod(_shortest_gap(times), within="min", across="min"))
-        for times in (exported, dialect.sample_time(UP))
+        for times in sample_times
         if times
     )
     return " or ".join(by_object)

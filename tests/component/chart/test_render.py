@@ -11,6 +11,7 @@ import yaml
 
 from agentscaler import __version__
 from agentscaler.api import crd
+from agentscaler.catalog.signals import CONTRACT
 from agentscaler.kube.client.lease import shard_lease_names
 from agentscaler.kube.client.permissions import LEASE_RULE, RULES
 from agentscaler.operator_settings import MAX_SHARDS, load
@@ -121,6 +122,13 @@ def test_optional_resources_can_be_enabled(helm: Helm) -> None:
     assert of(objects, "PodMonitor")["metadata"]["labels"]["release"] == "kps"
     gates = of(objects, "PodMonitor", f"{RELEASE}-gates")["spec"]
     assert (gates["selector"], gates["podMetricsEndpoints"][0]["port"]) == ({}, "agentscaler")
+    others, load = gates["podMetricsEndpoints"]
+    assert (others["interval"], load["interval"]) == ("15s", "5s")
+    assert load["params"]["name[]"] == [
+        each.name for each in (CONTRACT.arrivals, CONTRACT.in_flight, CONTRACT.queue_depth)
+    ]
+    rules = [(rule["action"], rule["regex"]) for each in (others, load) for rule in each["metricRelabelings"]]
+    assert rules == [(action, "|".join(load["params"]["name[]"])) for action in ("drop", "keep")]
     spec = pod(objects)
     assert spec["containers"][0]["image"] == "agentscaler.dev/operator@sha256:" + "0" * 64
     for field in ("imagePullSecrets", "priorityClassName", "nodeSelector", "tolerations", "affinity"):

@@ -6,7 +6,7 @@ import asyncio
 import json
 import time
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any, cast
 
@@ -89,6 +89,12 @@ class Agents:
         self.containers += [request.container for request in requests]
         seen = Observation(now, {name: signal(value) for name, value in self.values.items()})
         return {request.uid: seen for request in requests}
+
+    async def arrivals(self, uids: Collection[str], _: float, on_rate: Callable[[str, float], None]) -> None:
+        rate = self.values[SignalName.ARRIVAL_RATE]
+        assert not isinstance(rate, Health)
+        for uid in uids:
+            on_rate(uid, rate)
 
     async def history(
         self, requests: Sequence[SignalRequest], now: float, **_: Any

@@ -20,6 +20,8 @@ EXPECTED = {
     SignalName.LATE_RATIO: 1 - 0.98,
     SignalName.LATENCY: 30 + 30 * (0.95 - 0.9) / 0.1,
     SignalName.ERROR_RATIO: (2.0 * 0.1 + 1.0 * 0.4) / 3.0,
+    SignalName.ARRIVAL_RATE: 5.0,
+    SignalName.ARRIVAL_RATE_60: 5.0,
     SignalName.REQUEST_RATE_60: 3.0,
     SignalName.REQUEST_RATE_120: 3.0,
     SignalName.REQUEST_RATE_300: 3.0,

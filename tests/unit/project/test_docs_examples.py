@@ -63,7 +63,7 @@ def test_chart_values_are_valid(place: str) -> None:
 @pytest.mark.parametrize("place", SCRAPE_CONFIGS)
 def test_scrape_jobs_set_an_interval(place: str) -> None:
     (config,) = documents(EXAMPLES[place])
-    assert {job.get("scrape_interval") for job in config["scrape_configs"]} == {"15s"}
+    assert {job.get("scrape_interval") for job in config["scrape_configs"]} == {"5s"}
 
 
 @pytest.mark.parametrize("place", GATEWAYS)

@@ -12,7 +12,7 @@ import pytest
 
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.memory import Footprint, Moments
-from agentscaler.core.model.state import ControllerState
+from agentscaler.core.model.state import ControllerState, Startup
 from agentscaler_cli.common.manifest import policy_of
 from tests.support import ROOT
 from tests.support.core.worlds import MEBIBYTE, TARGET, Loop
@@ -108,19 +108,15 @@ def test_too_many_pods_keep_a_second_standard_deviation() -> None:
     assert Service(pods).replicas_after(5, LOAD) == replicas
 
 
-def test_a_long_queue_gets_a_worker_for_each_run() -> None:
-    running, queued = numbers("# runs are running, and a queue of # runs does not shrink")
-    planned, replicas = numbers("plans for all # runs, which is # pods")
-    decision = Service(13).decide(running, queued)
-    assert decision.demand_runs == pytest.approx(planned)
-    assert decision.settings.replicas == replicas
-
-
-def test_a_queue_that_has_just_appeared_gets_more_pods() -> None:
-    running, queued = numbers("# runs are running, and a queue of # runs does not shrink")
-    service = Service(13)
-    service.replicas_after(5, running)
-    assert service.decide(running, queued).settings.replicas > Service(13).decide(running, queued).settings.replicas
+def test_a_burst_gets_workers_for_its_arrivals_and_its_backlog() -> None:
+    usual, rate, seconds = numbers("the arrivals jump from # to # runs per second, and runs take # seconds")
+    running, queued, start_seconds = numbers("The pods hold #, and # are queued. New pods take # seconds")
+    (sustained,), (planned,) = numbers("That makes # runs"), numbers("The operator plans for # runs, or")
+    loop = Loop(POLICY, replace(TARGET, replicas=8, ready_replicas=8), ControllerState(startup=Startup(start_seconds)))
+    rates = {"request_rate_60": usual, "arrival_rate_60": usual, "service_time": seconds}
+    loop.ticks(5, in_flight=usual * seconds, arrival_rate=usual, **rates)
+    work = loop.tick(in_flight=running, queue_depth=queued, arrival_rate=rate, **rates).work
+    assert (work.sustained_load, work.forecast_load) == pytest.approx((sustained, planned))
 
 
 def test_pods_stay_for_the_stabilization_window_after_the_load_has_fallen() -> None:

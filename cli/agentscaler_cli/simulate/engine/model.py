@@ -306,6 +306,11 @@ class Variant:
     startup: StartUp = StartUp.FIXED
     outages: bool = False
     scrape_seconds: float = 15.0
+    data_age_seconds: float | None = None
+    """The age of the scraped data at a regular decision, up to `scrape_seconds`. None: half of that, which is the
+    mean, because Prometheus scrapes each pod at another moment."""
+    load_scrape_seconds: float = 5.0
+    """The interval at which the arrivals, the runs in flight and the queue of a gate are scraped."""
     memory_limit_bytes: int = 6 * GIBIBYTE
     start_up_seconds: float | None = None
     """The fixed startup time, or the median of the log-normal one. None: the model's value."""

@@ -239,6 +239,7 @@ def end_run(state: State, pod: int, slot: int, now: float, fate: int) -> None:
     is_unseen = hides_wait and state.slot_ints[pod, slot, layout.OUTCOME] == layout.NOT_SENT
     if state.slot_ints[pod, slot, layout.IN_LANE] == 0 and not is_unseen:
         _count_end(state, pod, now - state.slot_began[pod, slot] if hides_wait else seconds, fate)
+        state.counters[pod, layout.OWN_SUM] += seconds - state.wait[request]
     if may_use_lane(state, request):
         note_duration(state, pod, seconds - state.wait[request])
     state.world[layout.BUSY_SECONDS] += seconds - state.wait[request]

@@ -10,6 +10,7 @@ import numpy as np
 from agentscaler.core.model.cohort import LEVELS
 from agentscaler.core.model.target import Pod
 from agentscaler_cli.simulate.engine import state as layout
+from agentscaler_cli.simulate.engine.load_scrapes import LoadScrapes
 from agentscaler_cli.simulate.engine.state import Floats, State
 from agentscaler_cli.simulate.engine.targets import PodSample, sample_pods
 
@@ -23,6 +24,7 @@ COUNTERS = {
     "upstream_timeout": layout.POD_PART + layout.CALLS_TIMEOUT,
     "cpu": layout.POD_PART + layout.CPU_SECONDS,
     "duration_sum": layout.POD_PART + layout.DURATION_SUM,
+    "run_seconds": layout.POD_PART + layout.OWN_SUM,
     "latency_sum": layout.POD_PART + layout.SUCCESS_SUM,
     "cache_hits": layout.POD_PART + layout.CACHE_HITS,
     "cache_misses": layout.POD_PART + layout.CACHE_MISSES,
@@ -60,10 +62,15 @@ class LiveStats:
 class View:
     """The service as Prometheus and the API server report it at `now`.
 
-    Values come from the newest scrape that is at least one scrape interval old. Windows end at that scrape too.
+    Values come from the newest scrape that is at least `age_seconds` old. Windows end at that scrape too.
+
+    Attributes:
+        load: The more frequent scrapes of the gates' load. They exist only for a policy that reads them.
     """
 
-    def __init__(self, state: State, phase: float, *, live: bool) -> None:
+    def __init__(self, state: State, phase: float, age_seconds: float, *, live: bool) -> None:
+        self.load = LoadScrapes()
+        self._age_seconds = age_seconds
         self._state = state
         self._phase = phase
         self._step = float(state.constants[layout.SCRAPE_EVERY])
@@ -81,7 +88,8 @@ class View:
         """Move the view to the time to which the world has been advanced."""
         self.now = now
         # The tolerance is needed because decisions and scrapes fall on the same grid.
-        self._last = min(floor((now - self._phase) / self._step + 1e-6) - 1, int(self._state.ints[layout.SCRAPES]) - 1)
+        old_enough = floor((now - self._age_seconds - self._phase) / self._step + 1e-6)
+        self._last = min(old_enough, int(self._state.ints[layout.SCRAPES]) - 1)
         self.observed_at = self._phase + self._last * self._step
         version = int(self._state.ints[layout.VERSION])
         self.changed = version != self._version
@@ -146,6 +154,11 @@ class View:
         sums = layout.N_GAUGES + _GAUGE[name]
         before = self._state.rows[(first - 1) % self._kept, sums] if first > 0 else 0.0
         return float((self._state.rows[self._last % self._kept, sums] - before) / (self._last - first + 1))
+
+    def busy_rate(self, window_seconds: float) -> float:
+        """Return the mean runs in flight over the window. The time before the first scrape counts as no runs."""
+        samples = self._last - self._first(window_seconds) + 1
+        return (self.mean("in_flight", window_seconds) or 0.0) * samples * self._step / window_seconds
 
     def rate(self, name: str, window_seconds: float) -> float | None:
         """Return the per-second rate with Prometheus' extrapolation, or None with fewer than two samples."""

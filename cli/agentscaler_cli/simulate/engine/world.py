@@ -13,6 +13,7 @@ from agentscaler.core.model.settings import Breaker
 from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.execution import kernel
 from agentscaler_cli.simulate.engine.fleet import IDLE_FIRST, NEWEST_FIRST, RANDOM
+from agentscaler_cli.simulate.engine.load_scrapes import LoadScrapes
 from agentscaler_cli.simulate.engine.model import MEGABYTE, Refusal, Resource, Routing, ServiceModel, Variant
 from agentscaler_cli.simulate.engine.scrape import View
 from agentscaler_cli.simulate.engine.state import Floats
@@ -78,7 +79,8 @@ class World:
         self.workload = workload
         self.variant = variant
         phase = workload.phase * DECISION_SECONDS
-        self.decision_phase = phase
+        age_seconds = variant.scrape_seconds / 2 if variant.data_age_seconds is None else variant.data_age_seconds
+        self.decision_phase = (phase + age_seconds) % DECISION_SECONDS
         scrape_phase = phase % variant.scrape_seconds
         outages = workload.outages
         self.state = layout.empty(
@@ -108,7 +110,7 @@ class World:
         replicas = variant.first_replicas if replicas is None else replicas
         self.first_replicas = workload.first_replicas(variant.model) if replicas is None else replicas
         self._kernel.begin(self.state, self.first_replicas, scrape_phase)
-        self._view = View(self.state, scrape_phase, live=live)
+        self._view = View(self.state, scrape_phase, age_seconds, live=live)
 
     @property
     def now(self) -> float:
@@ -146,6 +148,11 @@ class World:
     def view(self) -> View:
         """Return what a policy can see now. Each call updates and returns the same object."""
         return self._view.at(self.now)
+
+    def scrape_load(self) -> LoadScrapes:
+        """Scrape the load of all gates now, and return the recent scrapes."""
+        self._view.load.add(self.state)
+        return self._view.load
 
     def order(self, orders: Orders) -> None:
         """Change replicas at once, and the other settings after the delivery delay."""

@@ -46,8 +46,11 @@ class RecordedPods:
         return Orders(self.pods[min(int(now / self.step_seconds), len(self.pods) - 1)])
 
 
+@dataclass
 class UngatedOperator(Agentscaler):
     """The operator for pods that export only request metrics. It sees neither their capacity nor their queue."""
+
+    counts_arrivals: bool = False
 
     def _observe(self, view: View, now: float) -> Observation:
         observation = super()._observe(view, now)

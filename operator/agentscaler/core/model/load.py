@@ -47,6 +47,12 @@ class Work:
     """Runs in flight in the busiest pod, or 0 if that is unknown."""
     jumped: bool = False
     """Whether the arrivals have suddenly risen. `sustained_load` is then the load that they will cause."""
+    measured_load: float = 0.0
+    """`sustained_load` without that prediction."""
+    recent_arrival_rate: float = 0.0
+    """The runs per second that have arrived in the last 10 to 15 s."""
+    minute_arrival_rate: float = 0.0
+    """The runs per second that have arrived in the last minute."""
 
     @property
     def load(self) -> float:

@@ -294,7 +294,9 @@ class Policy:
     """The parts of the resource that `decide` uses."""
 
     interval_seconds: int = 15
-    """The time between two decisions."""
+    """The time between two regular decisions."""
+    decides_early: bool = True
+    """Whether a burst may cause decisions between them. It may unless the user has stated the interval."""
     window_seconds: int = 120
     """The *metrics window*: the time that quantiles and error ratios cover. Many waits are multiples of it."""
     objectives: Objectives = Objectives()

@@ -31,7 +31,6 @@ from agentscaler.core.estimators.concurrency.capacity import (
 from agentscaler.core.estimators.concurrency.run_times.proof import is_doubtful
 from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.context import DecisionContext
-from agentscaler.core.model.load import Work
 from agentscaler.core.sizing.proposal import replicas_for
 from agentscaler.core.sizing.scout import has_scout, usual_trial_runs
 
@@ -65,7 +64,7 @@ def replicas_for_capacity(ctx: DecisionContext, turnover: float) -> int:
 
     capacity_runs = pod_capacity(ctx)
     recent_scrapes = ctx.state.work
-    load = max(_observed_load(scrape) for scrape in recent_scrapes)
+    load = max(scrape.measured_load for scrape in recent_scrapes)
     if has_scout(ctx):
         for_load = _replicas_with_scout(ctx, load, capacity_runs, turnover)
     else:
@@ -75,12 +74,6 @@ def replicas_for_capacity(ctx: DecisionContext, turnover: float) -> int:
     # forecast may be wrong, so it adds pods only if it would fill them beyond what a scout would try.
     for_forecast = replicas_for(recent_scrapes[-1].sustained_load, usual_trial_runs(capacity_runs))
     return min(max(for_load, for_forecast), _most_replicas_now(ctx))
-
-
-def _observed_load(scrape: Work) -> float:
-    """Return the sustained load, normally the mean of the last scrapes, without runs that are only expected."""
-    is_forecast = scrape.jumped  # Arrivals have suddenly risen, and `sustained_load` is the load that they will cause.
-    return min(scrape.sustained_load, scrape.load) if is_forecast else scrape.sustained_load
 
 
 def _most_replicas_now(ctx: DecisionContext) -> int:

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from agentscaler.api.conditions import Reason
 from agentscaler.catalog.metrics import OF_CONTAINERS, OF_GATES
-from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, QUEUE_SIGNALS, carried_by
+from agentscaler.catalog.signals import ARRIVAL_SIGNALS, BUSIEST_POD_LOADS, CATALOGUE, QUEUE_SIGNALS, carried_by
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.signals.client.errors import QueryError, TooManyQueries
 from agentscaler.signals.client.servers import Server
@@ -28,8 +28,8 @@ _NOT_EXPORTED: Final = "neither the framework preset nor an override defines a m
 _NO_SERIES: Final = "no series"
 """The start of the detail of a signal that no pod exports."""
 
-_OPTIONAL: Final = frozenset({*QUEUE_SIGNALS, *carried_by("cache_bytes")})
-"""An agent need not have a queue or a cache.
+_OPTIONAL: Final = frozenset({*QUEUE_SIGNALS, *ARRIVAL_SIGNALS, *carried_by("cache_bytes")})
+"""An agent need not have a queue or a cache, or count its arrivals.
 
 Without a metric, these signals are omitted and not reported as unknown.
 """
@@ -218,7 +218,7 @@ def _plain(place: _Place, *, gated: bool) -> list[Reading]:
     """Return the readings that need no observation count."""
     result: list[Reading] = []
     for name, source in CATALOGUE.items():
-        if source.query and (gated or source.metric not in OF_GATES):
+        if (source.query and (gated or source.metric not in OF_GATES)) or name in ARRIVAL_SIGNALS:
             result.append(place.read(name, name.value))
         elif source.metric in OF_CONTAINERS:
             result.append(place.read(name, name.value, sources=("memory",)))

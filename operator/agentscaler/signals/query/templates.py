@@ -9,7 +9,7 @@ from typing import Final
 from agentscaler.catalog.metrics import NEGATED, Metric, Metrics
 from agentscaler.catalog.signals import BUSIEST_POD_LOADS, CATALOGUE, carried_by
 from agentscaler.core.model.observation import SignalName as S
-from agentscaler.signals.query import containers, cross_checks, scrapes
+from agentscaler.signals.query import arrivals, containers, cross_checks, run_time, scrapes
 from agentscaler.signals.query.item import BUCKETS, Item, along, latency_buckets_row, quantile_row, window_row
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.scrapes import UP
@@ -103,7 +103,7 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
         for window in sorted({*wanted.windows, BUCKET_WINDOW_SECONDS}):
             least = d.per_pod(d.over("min_over_time", m.in_flight, window))
             items.append(Item(window_row("busy", window), items[0].fields, f"({d.per_object('max', least)} > 0)"))
-    return items + single(m, d, _of("waiting"), d.value)
+    return items + single(m, d, _of("waiting"), d.value) + arrivals.rates(m, d)
 
 
 def checked_load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
@@ -269,24 +269,8 @@ def cache(m: Metrics, d: Dialect, _: Wanted) -> list[Item]:
 @along
 def service(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
     """Build the rows for the mean duration of a run, excluding its queue wait."""
-    recent = _service_time(m, d, S.SERVICE_TIME_120) if wanted.ungated_windows else []
-    return _service_time(m, d, S.SERVICE_TIME) + recent
-
-
-def _service_time(m: Metrics, d: Dialect, name: S) -> list[Item]:
-    window, fields = _window(d, name), {"duration"}
-    if not m.duration:
-        if not m.mean_duration:
-            return []
-        mean = d.per_object("avg", d.per_pod(d.rate(m.mean_duration, window), within="avg"))
-        return [Item(name, frozenset(fields), mean)]
-    total = d.per_object("sum", d.per_pod(d.histogram_part(m.duration, "sum", window)))
-    if m.queue_wait:
-        fields.add("queue_wait")
-        waits = d.per_object("sum", d.per_pod(d.histogram_part(m.queue_wait, "sum", window)))
-        total = f"(({total} - {waits}) or {total})"
-    runs = d.per_object("sum", d.per_pod(d.histogram_part(m.duration, "count", window)))
-    return [Item(name, frozenset(fields), f"({total} / ({runs} > 0))", frozenset({"queue_wait"}))]
+    recent = run_time.mean(m, d, S.SERVICE_TIME_120) if wanted.ungated_windows else []
+    return run_time.mean(m, d, S.SERVICE_TIME) + recent
 
 
 @along

@@ -31,6 +31,7 @@ def url() -> Iterator[str]:
         stage.gauge("container_memory_working_set_bytes", 2 * size, {**at, "container": ""})
         stage.counter("container_cpu_usage_seconds_total", 0.5, {**at, "container": "agent"})
         stage.counter("container_cpu_usage_seconds_total", 0.9, {**at, "container": ""})
+        stage.counter("agent_arrivals_total", 2.5, at)
         stage.gauge("agent_bypassing_connections", 1, at)
         for provider in ("openai", "google"):
             stage.counter("agent_provider_calls_total", 0.5, {**at, "provider": provider, "outcome": "success"})

@@ -18,7 +18,13 @@ pytestmark = [pytest.mark.slow, pytest.mark.simulator]
 STEADY = [2.0 * i for i in range(200)]
 
 
-def test_values_are_one_scrape_old() -> None:
+def test_decisions_see_values_that_are_half_an_interval_old() -> None:
+    w = world(workload([16.0], [20.0]), 1)
+    w.advance(w.decision_phase + 30.0)
+    assert (w.now, w.view().observed_at, w.view().gauge("in_flight")) == (37.5, 30.0, 1.0)
+
+
+def test_a_scrape_is_not_seen_at_once() -> None:
     w = world(workload([16.0], [20.0]), 1)
     w.advance(15.0)
     assert w.view().gauge("in_flight") == 0.0
@@ -32,7 +38,7 @@ def test_values_are_one_scrape_old() -> None:
 
 def test_nothing_is_known_before_a_scrape_is_old_enough() -> None:
     w = world(workload([1.0], [20.0]), 1)
-    w.advance(14.0)
+    w.advance(7.0)
     view = w.view()
     assert view.gauge("in_flight") is None
     assert view.rate("requests", 60) is None

@@ -53,7 +53,7 @@ def test_description_parses_as_an_equivalent_spec(case: Case) -> None:
         | {key: described[key] for key in ("objectives", "signals", "tuning", "jobs") if key in described}
         | {key: described[key] for key in ("statefulness", "pausedScaleIn", "pausedScaleOut")}
     )
-    policy = resolve(spec).policy
+    policy = replace(resolve(spec).policy, decides_early=False)  # The description states the interval.
     if spec.scale_target_ref is not None:
         # The description states the bounds and the settings that were only assumed for an adopted workload.
         bounds = replace(policy.replicas, assumed_max=None, is_min_unstated=False)

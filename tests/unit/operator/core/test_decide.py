@@ -281,7 +281,7 @@ class TestStartingPods:
         problem = "Unschedulable: 0/3 nodes are available"
         waiting = Pod("p3", loop.now - 310, problem=problem, problem_kind="Unschedulable")
         loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(waiting,))
-        decision = loop.tick(**(SPIKE | {"queue_depth": 100.0}))
+        decision = loop.tick(**(SPIKE | {"queue_depth": 1000.0}))
         assert decision.settings.replicas == 3
         assert condition(decision, ConditionType.STALLED).reason is Reason.PODS_NOT_COMING
         assert "0/3 nodes" in decision.binding_constraints[0].message
@@ -314,7 +314,7 @@ class TestStartingPods:
     def test_pods_are_not_overdue_if_startup_is_usually_slow(self, start_up_seconds: float, grows: bool) -> None:
         loop = Loop(state=ControllerState(startup=Startup(seconds=start_up_seconds)))
         loop.target = replace(TARGET, replicas=3, ready_replicas=2, pods=(Pod("p3", created_at=START - 400),))
-        assert (loop.tick(**FLOOD).settings.replicas > 3) is grows
+        assert (loop.tick(**FLOOD | {"queue_depth": 4000.0}).settings.replicas > 3) is grows
 
     def test_startup_time_is_learned_from_pods(self) -> None:
         loop = Loop()

@@ -43,11 +43,8 @@ SLOW_EFFECT_SECONDS = 300.0
 
 
 def arrival_rate(ctx: DecisionContext, work: Work) -> float:
-    """Return the runs that arrive per second: those that end, plus the growth of the load over the recent scrapes."""
-    oldest = ctx.state.work[0]
-    # A falling load is not subtracted. The divisor would be 0 if the newest scrape is the only one.
-    load_growth = max(work.load - oldest.load, 0.0) / max(work.at - oldest.at, 1.0)
-    return ctx.amount(SignalName.REQUEST_RATE_60) + load_growth
+    """Return the runs per second that have arrived in the last minute, and at least those that have ended."""
+    return max(work.minute_arrival_rate, ctx.amount(SignalName.REQUEST_RATE_60))
 
 
 def current_goodput(ctx: DecisionContext, backlog: Backlog) -> float:

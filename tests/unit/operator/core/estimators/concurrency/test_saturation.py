@@ -304,7 +304,7 @@ def test_a_ceiling_does_not_make_an_unreachable_latency_objective_add_pods():
 def test_one_batch_adds_no_pods_that_could_never_be_removed():
     service = Service(Agent(seconds=60), rate=lambda at: 2 if 1500 <= at < 1510 else 0.02, pods=1, step=2.5)
     service.policy = replace(service.policy, state_in_memory=True)
-    assert not any(each.work.jumped for _, each in service.run(1700).decisions)
+    assert all(each.work.sustained_load == each.work.measured_load for _, each in service.run(1700).decisions)
 
 
 def test_sessions_that_outlast_every_horizon_are_planned_as_without_the_counters():
