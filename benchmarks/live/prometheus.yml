@@ -1,13 +1,23 @@
 global: {scrape_interval: 15s}
 scrape_configs:
-  # The job of docs/operations/prometheus.md.
+  # The two jobs of the chart's PodMonitor.
   - job_name: agentscaler-gates
     kubernetes_sd_configs: [{role: pod}]
-    relabel_configs:
+    metric_relabel_configs:
+      - {source_labels: [__name__], regex: &load "agent_arrivals_total|agent_inflight_requests|agent_queue_depth", action: drop}
+    relabel_configs: &gates
       - {source_labels: [__meta_kubernetes_pod_container_port_name], regex: agentscaler, action: keep}
       - {source_labels: [__meta_kubernetes_namespace], target_label: namespace}
       - {source_labels: [__meta_kubernetes_pod_name], target_label: pod}
+  - job_name: agentscaler-gates-load
+    scrape_interval: 5s
+    params: {"name[]": [agent_arrivals_total, agent_inflight_requests, agent_queue_depth]}
+    kubernetes_sd_configs: [{role: pod}]
+    metric_relabel_configs:
+      - {source_labels: [__name__], regex: *load, action: keep}
+    relabel_configs: *gates
   - job_name: keda-agents
+    scrape_interval: 5s
     kubernetes_sd_configs: [{role: pod}]
     relabel_configs:
       - {source_labels: [__meta_kubernetes_namespace], regex: reference, action: keep}

@@ -84,7 +84,7 @@ class Gate:
     def count(self, values: dict[str, float], seconds: float, wait_seconds: float) -> None:
         """Add a successful run to the plain counters and the histograms of one pod."""
         for key, amount in self._per_run.items():
-            values[key] += amount
+            values[key] += seconds if key == "agent_run_seconds_total" else amount
         for name, labels, buckets, observed in (
             ("agent_request_duration_seconds", '{status="success"}', self._durations, seconds + wait_seconds),
             ("agent_queue_wait_seconds", "", self._waits, wait_seconds),

@@ -88,6 +88,9 @@ class Exporter:
         for service in self._services.values():
             texts += (pod.text(service, now) for name, pod in service.pods.items() if belongs(name))
             texts += (standby.text(now) for name, standby in service.standbys.items() if belongs(name))
+        if names := request.query.getall("name[]", None):
+            starts = tuple(f"{name}{{" for name in (*names, "up"))
+            texts = [line for text in texts for line in text.splitlines(keepends=True) if line.startswith(starts)]
         return web.Response(text="".join(texts), headers={"Content-Type": CONTENT_TYPE})
 
     async def set_runs(self, request: web.Request) -> web.Response:

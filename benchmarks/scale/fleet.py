@@ -30,6 +30,7 @@ class Use(Enum):
 
 FLEETS = {
     "mixed": (Use.BUSY, Use.IDLE, Use.ASLEEP, Use.IDLE, Use.ASLEEP),
+    "half": (Use.BUSY, Use.IDLE),
     "busy": (Use.BUSY,),
     "idle": (Use.IDLE,),
     "asleep": (Use.ASLEEP,),
@@ -58,13 +59,14 @@ class Agent:
         resources = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"memory": "2Gi"}}
         container = {"name": "agent", "image": "agent:1", "resources": resources}
         replicas = {"replicas": {"min": 0}} if self.use is Use.ASLEEP else {}
+        interval = {} if self.interval_seconds == INTERVAL_SECONDS else {"intervalSeconds": self.interval_seconds}
         return {
             "apiVersion": "agentscaler.dev/v1alpha1",
             "kind": "AgentDeployment",
             "metadata": {"name": self.name, "namespace": self.namespace},
             "spec": {
                 "template": {"spec": {"containers": [container]}},
-                "tuning": {"intervalSeconds": self.interval_seconds, "workers": {"initial": WORKERS}, **replicas},
+                "tuning": {"workers": {"initial": WORKERS}, **interval, **replicas},
                 "gate": {"port": 8000},
             },
         }

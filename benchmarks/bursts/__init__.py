@@ -1,0 +1,1 @@
+"""Bursts, hangs and slow pods in the simulator, beside another commit."""
