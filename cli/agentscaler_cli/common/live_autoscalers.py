@@ -51,7 +51,7 @@ def warn_if_adopted(cluster: Cluster, draft: Draft) -> None:
             f"Warning: AgentDeployment {namespace}/{name} exists. Applying this file would replace its spec, and start "
             "a dry run. If it scales the workload, copy only the fields that you need."
         )
-        draft.preface = (Note(warning), *draft.preface)
+        draft.preface = (*draft.preface, Note(warning))
 
 
 def _autoscalers(cluster: Cluster, place: str) -> list[Body]:

@@ -166,7 +166,10 @@ class SharingProxy:
                 grant = await group.early_offers.search(exchange.client, exchange.route)
                 waited_seconds = time.monotonic() - arrived_at
                 self._runtime.metrics.arrivals.inc()  # a peer does not count a run for which it has granted a worker
-                admission = admission._replace(waited_seconds=waited_seconds, reserved=grant is None, is_counted=True)
+                keeps_local_worker = grant is None
+                admission = Admission(
+                    waited_seconds, movable, on_hand_over=remember_grant, reserved=keeps_local_worker, is_counted=True
+                )
             while True:
                 if grant is None:
                     with suppress(HandedOverError), group.obligations.local_run():

@@ -28,8 +28,8 @@ def mean(m: Metrics, d: Dialect, name: S) -> list[Item]:
         return [Item(name, fields, d.per_object("avg", d.per_pod(d.rate(m.mean_duration, window), within="avg")))]
     seconds = _seconds_by_pod(m, m.duration, d, window)
     runs = d.per_object("sum", d.per_pod(d.histogram_part(m.duration, "count", window)))
-    others = frozenset({"queue_wait", "in_flight"} if m.queue_wait else ())
-    return [Item(name, fields | others, f"({d.per_object('sum', seconds)} / ({runs} > 0))", others)]
+    waits = frozenset({"queue_wait"} if m.queue_wait else ())
+    return [Item(name, fields | waits, f"({d.per_object('sum', seconds)} / ({runs} > 0))", waits)]
 
 
 def _seconds_by_pod(m: Metrics, duration: Metric, d: Dialect, window: int) -> str:

@@ -119,7 +119,7 @@ def test_write_conflict_blocks_scale_in_and_allows_scale_out() -> None:
     loop.target = replace(TARGET, conflict=True)
     assert loop.tick(**FLOOD).settings.replicas == 2
     loop.target = replace(loop.target, may_grow=True)
-    size = loop.ticks(3, **FLOOD).settings.replicas
+    size = loop.ticks(3, **FLOOD | {"queue_depth": 1000.0}).settings.replicas
     assert size > 3
     sizes = [loop.tick().settings.replicas for _ in range(200)]
     assert size <= sizes[0] <= sizes[-1], "no scale-in while the conflict lasts"
