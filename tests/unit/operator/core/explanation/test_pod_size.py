@@ -99,7 +99,7 @@ def test_leaking_service_gets_no_memory_size() -> None:
 @pytest.mark.parametrize(("grows_for", "is_lowered"), [(inf, False), (HOUR / 4, True)], ids=["leak", "warm-up"])
 @pytest.mark.full
 def test_limit_is_not_lowered_while_memory_still_grows(grows_for: float, is_lowered: bool) -> None:
-    spec = {"tuning": {"workers": {"max": 8}}}
+    spec = {"tuning": {"replicas": {"min": 2}, "workers": {"max": 8}}}  # A scale-in could remove the oldest pod.
     service = aging(lambda age: 150 + 100 * min(age, grows_for) / HOUR, spec, step=2.5).run(1.5 * HOUR)
     assert service.state.leak is None  # It is far from the limit.
     assert ((sized(service).memory_limit_bytes or 0) < service.agent.limit * MIB) is is_lowered

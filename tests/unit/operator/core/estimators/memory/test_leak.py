@@ -422,11 +422,13 @@ def test_a_pod_that_grows_to_the_size_of_an_older_one_does_not_leak(seed: int) -
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-@pytest.mark.parametrize(("per_run", "workers"), [(4, 8), (12, 6)])
+@pytest.mark.parametrize(("per_run", "workers"), [(4, 8), (12, 5)])
 @pytest.mark.full
 def test_workers_return_after_the_kept_pod_has_gone_although_another_pod_stays_large(
     per_run: int, workers: int, seed: int
 ) -> None:
+    """While the large pod holds 5 runs of 12 MiB, it has room for (973 - 890) / 12 / 1.25 = 5.5 workers."""
+
     def served(spec: dict[str, Any]) -> Service:
         def held(pod: Replica) -> float:
             age = service.now - max(pod.created, pod.killed or 0.0, 0.0)
