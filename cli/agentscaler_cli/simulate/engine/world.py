@@ -80,7 +80,8 @@ class World:
         self.variant = variant
         phase = workload.phase * DECISION_SECONDS
         age_seconds = variant.scrape_seconds / 2 if variant.data_age_seconds is None else variant.data_age_seconds
-        self.decision_phase = (phase + age_seconds) % DECISION_SECONDS
+        # For an age of whole intervals, no rounding error may put a decision before the scrape that it coincides with.
+        self.decision_phase = (phase + age_seconds % DECISION_SECONDS) % DECISION_SECONDS
         scrape_phase = phase % variant.scrape_seconds
         outages = workload.outages
         self.state = layout.empty(
