@@ -69,6 +69,15 @@ def test_the_pods_for_a_queue_follow_runs_that_have_just_become_slow() -> None:
     assert settled(slow).tick(**slow).work.forecast_load == pytest.approx(60 + 100 * 10 / 20)
 
 
+@pytest.mark.parametrize(("completions", "forecast"), [(1.0, 60 + 60 + 2 * 20), (2.0, 60 + 60 / 2)])
+def test_each_queued_run_gets_a_worker_if_runs_stop_ending(completions: float, forecast: float) -> None:
+    usual = COUNTED | {"request_rate_600": 2.0}
+    slow = usual | {"in_flight": 60.0, "queue_depth": 60.0, "request_rate_60": completions}
+    loop = settled(usual)
+    loop.tick(**slow)
+    assert loop.tick(**slow).work.forecast_load == pytest.approx(forecast)
+
+
 def test_a_decision_is_urgent_from_a_rise_in_arrivals_until_the_minute_has_caught_up() -> None:
     loop = settled(COUNTED)
     assert [is_decision_urgent(loop.policy, loop.state, rate) for rate in (2.0, 3.0, 4.0)] == [False, False, True]
