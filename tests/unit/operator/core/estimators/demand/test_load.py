@@ -78,6 +78,12 @@ def test_each_queued_run_gets_a_worker_if_runs_stop_ending(completions: float, f
     assert loop.tick(**slow).work.forecast_load == pytest.approx(forecast)
 
 
+def test_short_runs_that_a_full_queue_rejects_get_their_workers() -> None:
+    rates = dict.fromkeys(("arrival_rate", "arrival_rate_60", "request_rate_60", "rejected_rate"), 60.0)
+    full = COUNTED | rates | {"service_time": 1.0, "in_flight": 60.0, "queue_depth": 600.0}
+    assert settled(full).tick(**full).work.forecast_load >= 120
+
+
 def test_a_decision_is_urgent_from_a_rise_in_arrivals_until_the_minute_has_caught_up() -> None:
     loop = settled(COUNTED)
     assert [is_decision_urgent(loop.policy, loop.state, rate) for rate in (2.0, 3.0, 4.0)] == [False, False, True]
