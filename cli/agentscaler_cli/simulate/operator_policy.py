@@ -316,7 +316,7 @@ class Agentscaler:
             return EMPTY if ended is None else IDLE
         own, total, waits = (view.rate(name, 600) or 0.0 for name in ("run_seconds", "duration_sum", "wait_sum"))
         if not self.reads_arrivals:
-            own = view.busy_rate(600) if waits > MAX_WAIT_SHARE * total else total - waits
+            own = max(total - waits, view.busy_rate(600) if waits > MAX_WAIT_SHARE * total else 0.0)
         return Signal(own / ended, Health.FRESH, at) if own > 0 else Signal(None, Health.INVALID)
 
 

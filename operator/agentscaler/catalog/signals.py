@@ -127,7 +127,7 @@ CATALOGUE: Final[Mapping[S, Source]] = {
         window=600,
         past=True,
         about="`agent_run_seconds_total` / ended runs. Without that counter, it is the mean duration less the mean "
-        "wait, or the mean runs in flight / the completion rate if runs have waited for long",
+        "wait. If runs have waited for long, it is at least the mean runs in flight / the completion rate",
     ),
     S.ARRIVAL_RATE: Source(
         "1/s", about="rate of `agent_arrivals_total` over the last 10 to 15 s; absent unless all pods export it"

@@ -2,7 +2,8 @@
 
 The gate and the Python runtime count that time. Other pods may export only the durations, which include the wait, and
 the waits. They record a wait when its run starts, and a duration when it ends, so the two sums cover different runs.
-Behind a long queue, their difference can even be negative. The time that runs have spent in flight has no such lag.
+Behind a long queue, their difference can even be negative. The time that runs have spent in flight has no such lag. It
+comes from few samples in a young pod, so it only raises the result.
 """
 
 from __future__ import annotations
@@ -41,6 +42,6 @@ def _seconds_by_pod(m: Metrics, duration: Metric, d: Dialect, window: int) -> st
         if m.in_flight and not m.in_flight.shared:
             samples = f"sum_over_time(({d.value(m.in_flight)})[{window}s:{SAMPLE_SECONDS}s])"
             in_flight = f"{d.per_pod(samples)} * {SAMPLE_SECONDS} / {window}"
-            sources.append(f"({in_flight} and ({waits} > {MAX_WAIT_SHARE} * {total}))")
+            sources.append(f"(({in_flight} > {total} - {waits}) and ({waits} > {MAX_WAIT_SHARE} * {total}))")
         sources.append(f"({total} - {waits})")
     return f"({' or '.join([*sources, total])})"
