@@ -96,7 +96,8 @@ COMMANDS: Final = {
 
 def load(name: str) -> Any:
     """Import a command, and return it with its options."""
-    entry, was_collecting = COMMANDS[name], gc.isenabled()
+    entry = COMMANDS[name]
+    was_collecting = gc.isenabled()
     gc.disable()  # Imports leave little garbage, so searching for it only slows them down.
     try:
         function = getattr(import_module(f"agentscaler_cli.subcommands.{entry.module}"), name)

@@ -71,7 +71,8 @@ def _claims(cluster: Cluster, workload: Body) -> Iterator[Body]:
 
 def _siblings(cluster: Cluster, workload: Body) -> Iterator[tuple[str, Body]]:
     """Yield the other adopted workloads of the Helm release. An upgrade that does not name them would reset them."""
-    release, namespace = helm_release(workload), namespace_of(workload)
+    release = helm_release(workload)
+    namespace = namespace_of(workload)
     with suppress(NotFound):  # The operator is not installed yet.
         for record in map(project, cluster.raw(AGENT_DEPLOYMENTS.path(namespace))["items"] if release else ()):
             with suppress(CliError):  # Its workload does not exist.

@@ -45,7 +45,8 @@ def convert_workload(cluster: Cluster, workload: Body) -> Draft:
 
 def warn_if_adopted(cluster: Cluster, draft: Draft) -> None:
     """Say so if applying the draft would replace an AgentDeployment, which may be what scales the workload by now."""
-    name, namespace = draft.metadata["name"], draft.metadata.get("namespace") or cluster.namespace
+    name = draft.metadata["name"]
+    namespace = draft.metadata.get("namespace") or cluster.namespace
     if _get(cluster, API_VERSION, namespace, f"agentdeployments/{name}"):
         warning = (
             f"Warning: AgentDeployment {namespace}/{name} exists. Applying this file would replace its spec, and start "

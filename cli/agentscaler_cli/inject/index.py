@@ -71,7 +71,8 @@ class Index:
         )
 
     def _add_selecting(self, place: int, body: Body) -> None:
-        is_service, selector = body["kind"] == "Service", at(body, "spec", "selector")
+        is_service = body["kind"] == "Service"
+        selector = at(body, "spec", "selector")
         labels = _labels(selector if is_service else at(selector, "matchLabels"))
         if labels:  # A pod needs all labels of a selector, so the rarest one is enough to find it.
             self._by_selector[min(labels, key=lambda label: len(self._by_pod_label[label]))].append(place)

@@ -49,7 +49,8 @@ class LoadScrapes:
         """Return the rate between the scrapes in a window, or else between the last two. None with fewer than two."""
         if self.newest is None or len(self._scrapes) == 1:
             return None
-        last, first = self._scrapes[-1], self._scrapes[-2]
+        last = self._scrapes[-1]
+        first = self._scrapes[-2]
         for scrape in reversed(self._scrapes):
             if last.at - scrape.at >= window_seconds:
                 break

@@ -71,7 +71,8 @@ def _number(text: str, mark: str) -> float:
 
 def _decimal_mark(table: Table, key: str) -> str:
     """Detect the decimal mark of a column. Raise TraceError if its commas could also separate thousands."""
-    first, has_thousands = None, False
+    first = None
+    has_thousands = False
     for index, cell in enumerate(table.text(key)):
         if "," not in cell or (part := _FORMATTED.fullmatch(cell.strip())) is None or "," not in (digits := part[1]):
             continue
