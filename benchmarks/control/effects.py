@@ -1,17 +1,17 @@
-"""The effect of switching a mechanism off: differences between paired seeds, their noise, and a verdict."""
+"""The effect of switching a mechanism off: differences between paired results, their noise, and a verdict."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
-from math import inf, sqrt
+from math import exp, inf, log, sqrt
 from statistics import fmean, stdev
 
 from agentscaler_cli.simulate.score import Row
 
-T_QUANTILES = (12.71, 4.30, 3.18, 2.78, 2.57, 2.45, 2.36, 2.31, 2.26, 2.23)
-"""Student's t for a 95 % interval, from one degree of freedom on. The last value errs high for more than ten."""
+T_QUANTILES = {1: 12.71, 2: 4.30, 3: 3.18, 4: 2.78, 5: 2.57, 7: 2.36, 9: 2.26, 19: 2.09, 29: 2.05, 59: 2.00}
+"""Student's t for a 95 % interval, by the degrees of freedom. Between two entries, the higher value applies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class Figure:
     margin: float
     """A smaller difference does not justify a mechanism."""
     relative: bool = False
-    """Whether differences are in percent of the full core's mean."""
+    """Whether pairs are compared by their ratio, so that large services and long runs do not dominate."""
 
 
 FIGURES = (
@@ -68,14 +68,25 @@ class Difference:
 
 
 def differences(full: Sequence[Row], without: Sequence[Row]) -> list[Difference]:
-    """Compare rows of the same seeds, in the same order."""
-    found, seeds = [], len(full)
-    for figure in FIGURES:
-        scale = 100.0 / (fmean(map(figure.of, full)) or 1.0) if figure.relative else 1.0
-        paired = [scale * (figure.of(off) - figure.of(on)) for on, off in zip(full, without, strict=True)]
-        noise = T_QUANTILES[min(seeds - 1, len(T_QUANTILES)) - 1] * stdev(paired) / sqrt(seeds) if seeds > 1 else inf
-        found.append(Difference(figure, fmean(paired), noise))
-    return found
+    """Compare rows of the same agents and seeds, in the same order."""
+    rows = list(zip(full, without, strict=True))
+    return [_difference(figure, [(figure.of(on), figure.of(off)) for on, off in rows]) for figure in FIGURES]
+
+
+def _difference(figure: Figure, pairs: Sequence[tuple[float, float]]) -> Difference:
+    if not figure.relative:
+        return Difference(figure, *_mean_and_noise([off - on for on, off in pairs]))
+    # A figure is 0 if the load does not have it.
+    mean, noise = _mean_and_noise([log(off / on) if on and off else 0.0 for on, off in pairs])
+    return Difference(figure, 100.0 * (exp(mean) - 1.0), 100.0 * exp(mean) * noise)
+
+
+def _mean_and_noise(values: Sequence[float]) -> tuple[float, float]:
+    """Return the mean, and half the width of its 95 % interval."""
+    if len(values) == 1:
+        return values[0], inf
+    quantile = min(quantile for degrees, quantile in T_QUANTILES.items() if degrees < len(values))
+    return fmean(values), quantile * stdev(values) / sqrt(len(values))
 
 
 def verdict(found: Sequence[Difference]) -> Verdict:

@@ -29,10 +29,13 @@ def pods(*counts: float) -> list[Row]:
     return [replace(ROW, mean_pods=count) for count in counts]
 
 
-def test_pairing_removes_the_variation_between_seeds() -> None:
-    found = differences(pods(50, 100, 150), pods(54, 105, 156))[0]
-    assert (found.mean, found.noise) == pytest.approx((5.0, 4.30 / 3**0.5))
+def test_pairing_removes_the_variation_between_agents() -> None:
+    found = differences(pods(1, 10, 100), pods(1.04, 10.5, 106))[0]
     assert str(found) == "**+5.0 ± 2.5**"
+
+
+def test_twice_the_pods_for_one_agent_and_half_for_another_are_no_difference() -> None:
+    assert differences(pods(1, 100), pods(2, 50))[0].mean == pytest.approx(0)
 
 
 @pytest.mark.parametrize(
