@@ -33,6 +33,7 @@ class Agent:
         module: Its module in `pods`.
         cpu_limit_cores: The CPU limit of its container, if it has one.
         cpu_seconds_per_call: The CPU time that it spends on each response of the model.
+        is_told: Whether its AgentDeployment states its threads.
     """
 
     name: str
@@ -44,6 +45,7 @@ class Agent:
     module: str = "agent"
     cpu_limit_cores: float | None = None
     cpu_seconds_per_call: float = 0.0
+    is_told: bool = False
 
     @property
     def is_mcp(self) -> bool:
@@ -54,6 +56,8 @@ class Agent:
 THREADS = Agent("threads", "Agent with 8 threads", threads=8, stride=2, keda_target=5)
 ASYNC = Agent("async", "Asynchronous agent", threads=0, stride=1, keda_target=30, delay_seconds=60.0)
 AGENTS = (THREADS, ASYNC)
+FIVE = Agent("five", "Agent with 5 threads", threads=5, stride=3, keda_target=3, delay_seconds=60.0)
+TOLD = Agent("told", "Agent that states its 8 threads", threads=8, stride=2, keda_target=5, is_told=True)
 SDK = Agent("sdk", "Agent on the OpenAI SDK", threads=0, stride=1, keda_target=30, module="sdk_agent")
 """The agent of the outage. Under KEDA, it has `KEDA_RETRIES`. Under Agentscaler, it has the SDK's default of 2."""
 KEDA_RETRIES = 12
@@ -73,7 +77,7 @@ POOL = Agent(
     "pool", "MCP server with a pool of 10", threads=10, stride=2, keda_target=5, delay_seconds=180.0, module="mcp_agent"
 )
 OVERLOAD_AGENTS = (CPU, POOL)
-BY_NAME = {each.name: each for each in (*AGENTS, *OVERLOAD_AGENTS)}
+BY_NAME = {each.name: each for each in (*AGENTS, FIVE, TOLD, *OVERLOAD_AGENTS)}
 
 
 @dataclass(frozen=True)

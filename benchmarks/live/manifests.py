@@ -56,6 +56,8 @@ def of_arm(arm: Arm) -> list[Object]:
         "providers": ["openai"],  # the README's second step
         "resources": {"requests": {"cpu": POD_CPU, "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
     }
+    if arm.agent.is_told:
+        resource["spec"]["tuning"]["workers"] = {"initial": arm.agent.threads, "max": arm.agent.threads}
     return in_namespace(arm.scaler.value, resource, service)
 
 

@@ -8,13 +8,15 @@ from dataclasses import dataclass
 
 from benchmarks.live import validity
 from benchmarks.live.analysis import DELAY_SECONDS, Figures, Outcome, figures
-from benchmarks.live.arms import ASYNC, KEDA_RETRIES, OVERLOAD_AGENTS, SDK, THREADS, Agent, Scaler
+from benchmarks.live.arms import KEDA_RETRIES, OVERLOAD_AGENTS, SDK, Agent, Scaler
 from benchmarks.live.plan import FULL, TIMEOUT_SECONDS
 from benchmarks.live.recording import Recording, Setup
 
-P95_TARGETS = {THREADS: (1.25, 1.0), ASYNC: (1.05, 1.05)}
-"""The highest acceptable ratio to KEDA in the first and in the second burst."""
-POD_MINUTES_TARGETS = {THREADS: 0.75, ASYNC: 0.9}
+# Each target is the highest acceptable ratio to KEDA.
+THREADS_P95_TARGET = 1.0
+ASYNC_P95_TARGET = 1.05
+THREADS_POD_MINUTES_TARGET = 0.6
+ASYNC_POD_MINUTES_TARGET = 0.85
 OUTAGE_POD_MINUTES_TARGET = 1.5
 LOST_RUNS_TARGET = 0.25
 OVERLOAD_P95_TARGET = 1.25
@@ -119,7 +121,7 @@ def _overload_rows(agent: Agent) -> Iterator[Row | P95Row]:
 
 def _burst_rows(agent: Agent, index: int) -> Iterator[Row]:
     name = ("First burst", "Second burst")[index]
-    p95_target = P95_TARGETS[agent][index]
+    p95_target = THREADS_P95_TARGET if agent.threads else ASYNC_P95_TARGET
     yield Row(f"{name}: p95", lambda f: f.bursts[index].runs.p95_seconds, "{:.1f} s", "ratio", p95_target)
     yield Row(f"{name}: replicas at its start", lambda f: f.bursts[index].replicas_at_start)
     # An autoscaler that kept its pods need not scale out in the second burst, so only the first has a target.
@@ -148,11 +150,12 @@ def _rows(agent: Agent) -> Sequence[Row | P95Row]:
 
 
 def burst_load_rows(agent: Agent) -> list[Row]:
-    """Return the rows of a default agent under the load with two bursts."""
+    """Return the rows of an agent under the load with two bursts."""
+    pod_minutes_target = THREADS_POD_MINUTES_TARGET if agent.threads else ASYNC_POD_MINUTES_TARGET
     return [
         *_burst_rows(agent, 0),
         *_burst_rows(agent, 1),
-        Row("Pod-minutes", lambda f: f.pod_minutes, "{:.1f}", "ratio", POD_MINUTES_TARGETS[agent]),
+        Row("Pod-minutes", lambda f: f.pod_minutes, "{:.1f}", "ratio", pod_minutes_target),
         Row("Most pods", lambda f: f.peak_pods),
         Row("Failed runs", lambda f: f.runs.failed, relation="ratio"),
         Row(f"Runs delayed by more than {DELAY_SECONDS:.0f} s", lambda f: f.delayed, relation="ratio"),

@@ -152,7 +152,7 @@ def test_the_report_marks_only_missed_targets():
     pods = changed(pods, OURS, 70, 160, replicas=2, pods=2)
     text = report.markdown(replace(data, runs=runs, samples=pods))
     assert "The run is valid." in text
-    assert row(text, "First burst: p95") == ["10.0 s", "12.0 s", "1.20 x", "at most 1.25 x"]
+    assert row(text, "First burst: p95") == ["10.0 s", "12.0 s", "**1.20 x**", "at most 1.00 x"]
     assert row(text, "Second burst: p95")[2] == "**1.20 x**"
     assert row(text, "First burst: first scale-out") == ["20 s", "30 s", "**+10 s**", "no later"]
     assert row(text, "Pod-minutes")[:3] == ["10.3", "4.8", "0.47 x"]
@@ -174,9 +174,9 @@ def test_the_summary_shows_the_median_and_the_range_and_compares_within_each_exe
         "30.0 (20.0 to 40.0)",
         "20.0 (10.0 to 30.0)",
         "0.25 x",
-        "0.67 x",
+        "**0.67 x**",
         "**1.50 x**",
-        "at most 0.75 x",
+        "at most 0.60 x",
     ]
     assert row(text, "Failed runs")[:3] == ["0", "0", "equal"]
     assert row(text, "First burst: first scale-out")[:3] == ["never", "never", "equal"]
