@@ -130,8 +130,13 @@ def locust(endpoints: int) -> str:
         "Total Request Count,Total Failure Count,Total Median Response Time,Total Average Response Time\n"
     )
     names = [*(f"POST,/run/{index}" for index in range(endpoints)), ",Aggregated"]
-    rest = "0.200000,0.000000,120,130,140,150,180,210,260,300,420,450,450,1200,0,120,131.25\n"
-    return header + "".join(f"{_START + second},10,{name},{rest}" for second in range(600) for name in names)
+    figures = "0.200000,0.000000,120,130,140,150,180,210,260,300,420,450,450"
+    rows = (
+        f"{_START + second},10,{name},{figures},{1000 + (second + 4) // 5},0,120,131.25\n"
+        for second in range(600)
+        for name in names
+    )
+    return header + "".join(rows)
 
 
 def decision_log(records: int) -> str:

@@ -54,7 +54,7 @@ violations are failed runs, and a failed run counts as the client's timeout in p
 
 @dataclass(frozen=True, slots=True)
 class Results:
-    """The rows of all seeds and agents, by the name of the exercise and the mechanism that is switched off, or `PRODUCT`."""
+    """The rows of all pairs, by the name of the exercise and the mechanism that is switched off, or `PRODUCT`."""
 
     rows: dict[tuple[str, str], list[Row]]
 

@@ -10,7 +10,7 @@ import numpy as np
 
 from agentscaler.files.json_files import json_value
 from agentscaler.files.limits import LimitError
-from agentscaler_cli.simulate.traces.numbers import numbers
+from agentscaler_cli.simulate.traces.numbers import increases, numbers
 from agentscaler_cli.simulate.traces.recording import Rates, Recording, Trace
 from agentscaler_cli.simulate.traces.table import Export, Table, TraceError, column_key
 from agentscaler_cli.simulate.traces.times import MAX_SECONDS, read_times
@@ -23,20 +23,19 @@ K6 = Export(
 )
 """The output of `k6 run --out csv`."""
 LOCUST = Export(
-    known_by=frozenset({"timestamp", "user_count", "name", "requests_per_s"}),
+    known_by=frozenset({"timestamp", "user_count", "name", "total_request_count"}),
     key="name",
     value="Aggregated",
-    used=("timestamp", "requests_per_s"),
+    used=("timestamp", "total_request_count"),
 )
 """Locust's `*_stats_history.csv`."""
-_RANGE_QUERY = "export the response of a Prometheus range query (/api/v1/query_range), or a CSV file"
+_RANGE_QUERY = "export the response of a Prometheus range query (/api/v1/query_range), or CSV (k6: --out csv)"
 
 
 def prometheus_table(file: str, text: str) -> Table:
     """Convert the JSON response of a range query into a table with one column per series."""
     try:
-        response = json_value(text)
-        series = [_series(each) for each in response["data"]["result"]]
+        series = [_series(each) for each in _results(file, json_value(text))]
     except LimitError:
         raise
     except json.JSONDecodeError as error:
@@ -51,6 +50,16 @@ def prometheus_table(file: str, text: str) -> Table:
     stamps = [f"{at:.3f}".removesuffix(".000") for at, _ in samples]
     columns = {"timestamp": stamps, column_key(name): [value for _, value in samples]}
     return Table(file, columns, labels={column_key(name): name})
+
+
+def _results(file: str, response: Any) -> Any:
+    """Return the series in a response of the API. `promtool query range -o json` prints them without the response."""
+    if isinstance(response, list):
+        return response
+    if response.get("status") == "error":
+        problem = f"Prometheus has refused the query ({response['error']!r})"
+        raise TraceError(file, None, problem, "correct the query, and export it again")
+    return response["data"]["result"]
 
 
 def _series(result: dict[str, Any]) -> tuple[str, list[tuple[float, str]]]:
@@ -69,8 +78,10 @@ def k6_recording(name: str, table: Table) -> Recording:
 
 
 def locust_recording(name: str, table: Table) -> Recording:
-    """Read the total request rate. Locust writes it about once per second, so it is resampled to whole seconds."""
+    """Read the requests of each second from Locust's counter. Its `Requests/s` is a mean that would flatten bursts."""
     seconds = read_times(table).seconds
-    rates = np.interp(np.arange(floor(seconds[-1]) + 1), seconds, numbers(table, "requests_per_s"))
-    reading = "Locust statistics history. Requests/s of the Aggregated rows is the rate."
-    return Recording(table.file, (name,), (Rates("Requests/s", 1.0, rates, counted=False),), reading=reading)
+    totals = np.cumsum([0.0, *increases(numbers(table, "total_request_count"))])
+    counts = np.diff(np.interp(np.arange(floor(seconds[-1]) + 1), seconds, totals).round())  # Locust skips some seconds
+    rates = Rates(table.label("total_request_count"), 1.0, counts, counted=True)
+    reading = f"Locust statistics history. {rates.name} of the Aggregated rows counts the requests."
+    return Recording(table.file, (name,), (rates,), reading=reading)

@@ -84,3 +84,9 @@ def _decimal_mark(table: Table, key: str) -> str:
         return "."
     problem = f"{table.label(key)} is {first[1]!r}, where the comma could mark decimals or thousands"
     raise table.at(first[0], problem, "pass --decimal-mark comma or --decimal-mark point")
+
+
+def increases(counter: Floats) -> Floats:
+    """Return how much a counter has risen in each step. As in Prometheus, a decrease is a reset to 0."""
+    steps = np.diff(counter)
+    return np.where(steps < 0, counter[1:], steps)

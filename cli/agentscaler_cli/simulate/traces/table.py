@@ -16,7 +16,7 @@ from numpy.typing import NDArray
 
 from agentscaler.core.model.wording import counted
 from agentscaler.files import limits
-from agentscaler.files.text_files import read_lines
+from agentscaler.files.text_files import NotTextError, read_lines
 
 Floats = NDArray[np.float64]
 
@@ -117,6 +117,8 @@ def lines_of(path: Path) -> Iterator[Iterator[str]]:
         raise TraceError(str(path), None, problem, "check the path") from None
     except ValueError as error:
         problem, _, remedy = str(error).rpartition(": ")
+        if isinstance(error, NotTextError):
+            remedy = "save a spreadsheet as CSV in UTF-8, and unpack any archive other than gzip"
         raise TraceError(str(path), None, problem, remedy) from None
 
 

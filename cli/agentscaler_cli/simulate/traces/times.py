@@ -25,6 +25,9 @@ _SERIAL_SPAN = 366
 _SERIAL_REMEDY = (
     "format the column as yyyy-mm-dd hh:mm:ss and export it again, or count seconds from the start of the file"
 )
+_UNIT_SUFFIXES = ("_s", "_sec", "seconds", "_ms")
+_ROUNDED_SECONDS = 60.0
+"""Timestamps of requests count as rounded if they repeat, and no two different ones are closer than this."""
 _EPOCH_UNITS = ((1e17, "nanoseconds", 1e9), (1e14, "microseconds", 1e6), (1e11, "milliseconds", 1e3), (0, "seconds", 1))
 
 
@@ -82,10 +85,14 @@ def _numeric(table: Table, key: str) -> Times:
     if (first := float(values.min())) >= _MIN_EPOCH:
         unit, divisor = next((unit, divisor) for bound, unit, divisor in _EPOCH_UNITS if first > bound)
         return Times(key, (values - first) / divisor, f"Unix time in {unit}", absolute=True)
+    has_unit = key.endswith(_UNIT_SUFFIXES)
     is_serial = _SERIAL_DATES[0] <= first <= _SERIAL_DATES[1] and np.ptp(values) <= _SERIAL_SPAN
-    if is_serial and (np.any(values % 1.0) or not key.endswith(("_s", "_sec", "seconds", "_ms"))):
+    if is_serial and (np.any(values % 1.0) or not has_unit):
         problem = f"{table.label(key)} is {table.text(key)[0]}, which looks like a spreadsheet's serial date"
         raise table.at(0, problem, _SERIAL_REMEDY)
+    if 0.0 < values.max() < 1.0 and not has_unit:
+        problem = f"{table.label(key)} stays below 1, so it looks like a spreadsheet's serial time of day"
+        raise TraceError(table.file, None, problem, _SERIAL_REMEDY)
     if key.endswith(("_ms", "_milliseconds")):
         return Times(key, values / 1000, "milliseconds since the start", absolute=False)
     return Times(key, values, "seconds since the start", absolute=False)
@@ -97,7 +104,10 @@ def _dates(table: Table, key: str) -> Times:
         try:
             values[index] = iso8601.parse_date(cell.strip()).timestamp()
         except iso8601.ParseError:
-            remedy = "use ISO 8601 times such as 2026-01-31 12:00:00, Unix times, or seconds since the start"
+            remedy = (
+                "use ISO 8601 times such as 2026-01-31 12:00:00, Unix times, or seconds since the start, and remove "
+                "any title above the header"
+            )
             raise table.at(index, f"{table.label(key)} is {cell!r}, which is not a known time format", remedy) from None
     return Times(key, values - values.min(), "dates and times", absolute=True)
 
@@ -111,9 +121,6 @@ def even_step(table: Table, times: Times) -> float:
     if len(bad := np.flatnonzero(steps <= 0.0)):
         at = int(bad[0]) + 1
         raise table.at(at, f"time {table.text(times.key)[at]} appears twice", "keep one row for each time")
-    if not times.absolute and times.seconds[-1] < 1.0:
-        problem = f"{table.label(times.key)} stays below 1, so it looks like a spreadsheet's serial time of day"
-        raise TraceError(table.file, None, problem, _SERIAL_REMEDY)
     if len(bad := np.flatnonzero(np.abs(steps - step) > 0.01 * step)):
         at = int(bad[0]) + 1
         if steps[at - 1] > step:
@@ -124,6 +131,15 @@ def even_step(table: Table, times: Times) -> float:
             remedy = "resample the file to equal steps"
         raise table.at(at, f"{problem}, while other rows are {step:g} s apart", remedy)
     return step
+
+
+def reject_rounded(table: Table, times: Times) -> None:
+    """Raise TraceError if the timestamps of requests have lost their seconds, which would turn them into bursts."""
+    distinct = np.unique(times.seconds)
+    repeat = len(times.seconds) > 2 * len(distinct)
+    if times.absolute and repeat and np.all(np.diff(distinct) >= _ROUNDED_SECONDS):
+        problem = f"{table.label(times.key)} is {table.text(times.key)[0]} and repeats, so it looks rounded"
+        raise table.at(0, problem, "export the times with their seconds, or write the file as requests per step")
 
 
 def reject_gap(table: Table, seconds: Floats) -> None:

@@ -25,10 +25,10 @@ from agentscaler_cli.simulate.traces.columns import (
     duration_column,
     load_columns,
 )
-from agentscaler_cli.simulate.traces.numbers import numbers, rate_unit
+from agentscaler_cli.simulate.traces.numbers import increases, numbers, rate_unit
 from agentscaler_cli.simulate.traces.recording import SESSION_DAY_SECONDS, Blocks, Ints, Rates, Recording, Trace
 from agentscaler_cli.simulate.traces.table import TIME, Floats, Table, TraceError, lines_of, parse_table
-from agentscaler_cli.simulate.traces.times import MAX_SECONDS, Times, even_step, read_times, reject_gap
+from agentscaler_cli.simulate.traces.times import MAX_SECONDS, Times, even_step, read_times, reject_gap, reject_rounded
 
 __all__ = ["NO_HINTS", "Hints", "Rates", "Recording", "Trace", "TraceError", "agent_call_seconds", "load", "read"]
 
@@ -117,8 +117,7 @@ def _rates(table: Table, column: LoadColumn, step: float, cvs: Floats | None) ->
     if column.values in _PERIODS:
         return Rates(label, step, values / _PERIODS[column.values], counted=False, cvs=cvs)
     if column.values is Values.COUNTER:
-        # As in Prometheus, a decrease is a reset to 0.
-        values = np.where(np.diff(values) < 0, values[1:], np.diff(values))
+        values = increases(values)
         cvs = None if cvs is None else cvs[:-1]
     # Counts with fractions are means, and so describe a rate.
     if cvs is not None or bool(np.any(values % 1.0)):
@@ -128,6 +127,7 @@ def _rates(table: Table, column: LoadColumn, step: float, cvs: Floats | None) ->
 
 def _requests(name: str, table: Table, times: Times, duration: LoadColumn | None) -> Recording:
     """Read a file with one row per request."""
+    reject_rounded(table, times)
     reject_gap(table, times.seconds)
     sentences, used, service = ["Each row is one request."], list(_OF_REQUESTS), None
     if "llm_s" in table.columns:

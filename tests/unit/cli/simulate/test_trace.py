@@ -195,7 +195,7 @@ def test_binary_truncated_and_missing_files_are_reported(tmp_path: Path) -> None
     whole = gzip.compress(b"t_seconds,rps\n" + b"0,1\n" * 1000)
     (tmp_path / "cut.csv.gz").write_bytes(whole[: len(whole) // 2])
     for name, problem in [
-        ("picture.csv", "not valid UTF-8"),
+        ("picture.csv", "not valid UTF-8.*spreadsheet as CSV"),
         ("cut.csv.gz", "truncated or damaged"),
         ("none.csv", "cannot be read"),
     ]:

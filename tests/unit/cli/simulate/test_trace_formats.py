@@ -147,10 +147,22 @@ def test_k6_requests_begin_one_duration_before_their_timestamp(tmp_path: Path) -
 
 
 def test_locust_history_counts_only_the_total_and_tolerates_skipped_seconds(tmp_path: Path) -> None:
-    rows = [(0, "Aggregated", 2), (1, "/run", 3), (1, "Aggregated", 3), (3, "Aggregated", 5)]
-    content = "Timestamp,User Count,Type,Name,Requests/s,50%\n"
-    content += "".join(f"{UNIX + t},10,,{name},{rate},N/A\n" for t, name, rate in rows)
-    assert list(recording(tmp_path, content).rates[0].values) == [2, 3, 4, 5]
+    """The last row follows a reset of the statistics, and `Requests/s` lags throughout."""
+    rows = [(0, "Aggregated", 0), (1, "/run", 1), (1, "Aggregated", 3), (3, "Aggregated", 13), (4, "Aggregated", 2)]
+    content = "Timestamp,User Count,Type,Name,Requests/s,50%,Total Request Count\n"
+    content += "".join(f"{UNIX + t},10,,{name},0.5,N/A,{total}\n" for t, name, total in rows)
+    assert list(recording(tmp_path, content).rates[0].values) == [3, 5, 5, 2]
+
+
+def test_the_output_of_promtool_is_read(tmp_path: Path) -> None:
+    content = json.dumps([{"metric": {}, "values": [[UNIX, "4"], [UNIX + 60, "3"]]}])
+    assert per_second(recording(tmp_path, content)) == [4, 3]
+
+
+def test_the_error_of_a_prometheus_query_is_quoted(tmp_path: Path) -> None:
+    content = json.dumps({"status": "error", "errorType": "bad_data", "error": "exceeded maximum resolution"})
+    with pytest.raises(TraceError, match="exceeded maximum resolution"):
+        recording(tmp_path, content)
 
 
 NAMES = ["t_seconds", "time", "rps", "requests", "x_total", "x", "", "duration_ms", "sess", "llm_s", "block_ranges"]
@@ -187,9 +199,22 @@ def test_rows_above_the_header_are_skipped(tmp_path: Path, title: str) -> None:
         ("time", [hour / 24 for hour in range(24)]),
     ],
 )
-def test_serial_dates_of_a_spreadsheet_are_refused(tmp_path: Path, name: str, times: list[float]) -> None:
+@pytest.mark.parametrize("load", ["rps", "latency_ms"])
+def test_serial_dates_of_a_spreadsheet_are_refused(tmp_path: Path, name: str, times: list[float], load: str) -> None:
     with pytest.raises(TraceError, match=r"spreadsheet's serial .*yyyy-mm-dd"):
-        recording(tmp_path, f"{name},rps\n" + "".join(f"{each},50\n" for each in times))
+        recording(tmp_path, f"{name},{load}\n" + "".join(f"{each},50\n" for each in times))
+
+
+@pytest.mark.parametrize("times", [["1.77262E+12"], ["2026-03-04 10:00", "2026-03-04 10:01"]])
+def test_requests_whose_times_a_spreadsheet_has_rounded_are_refused(tmp_path: Path, times: list[str]) -> None:
+    with pytest.raises(TraceError, match=r"looks rounded.*with their seconds"):
+        recording(tmp_path, "time,latency_ms\n" + "".join(f"{each},50\n" * 20 for each in times))
+
+
+@pytest.mark.parametrize("times", [[UNIX, UNIX + 1], [0, 60]], ids=["access log", "batches"])
+def test_requests_may_share_a_second_or_an_offset(tmp_path: Path, times: list[int]) -> None:
+    found = recording(tmp_path, "time,latency_ms\n" + "".join(f"{each},50\n" * 20 for each in times))
+    assert len(found.requests) == 40
 
 
 def test_seconds_in_the_range_of_serial_dates_are_read(tmp_path: Path) -> None:
