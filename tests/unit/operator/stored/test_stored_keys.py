@@ -72,7 +72,8 @@ def test_a_record_is_written_and_read_with_the_released_keys():
 def test_no_stored_type_loses_a_key():
     """If this fails after a field was renamed, add its key to `RELEASED_KEYS`. Add new keys to `keys.json`.
 
-    Remove a key from that file only together with a step in `state_versions` that migrates it.
+    Remove a key from that file only with a step in `state_versions` that migrates it, or if no rule reads it any more.
+    `test_releases` lists the keys of the second kind.
     """
     pinned = json.loads((DATA / "stored" / "keys.json").read_text())
     schema = TypeAdapter(DecisionRecord).json_schema()

@@ -179,7 +179,7 @@ def test_an_incident_on_top_of_usual_errors_about_doubles_the_pods_for_a_while()
     before, service.agent.error_ratio = service.last.settings.replicas, 0.4
     service.run(360).agent.error_ratio = 0.06
     assert before < service.run(900).figures(1200).max_pods <= 2 * before
-    assert service.run(600).last.settings.replicas <= before + 1
+    assert service.run(1500).last.settings.replicas <= before
 
 
 def test_one_lucky_window_does_not_end_a_miss():
@@ -218,16 +218,20 @@ def test_a_few_percent_of_errors_at_any_load_keep_no_pods(seed):
     assert fmean(service.replicas(since=2400)) < 10
 
 
-@pytest.mark.parametrize("seed", costly_cases(range(4)))
-def test_errors_that_pods_do_not_cure_leave_no_small_service_at_its_maximum(seed):
-    """The load rises during the test, and few runs fail in one window."""
+def pods_of_a_small_service_with_errors(seed):
+    """The load rises during the search, and few runs fail in one window."""
     service = Threaded(0.6, threads=inf, pods=2, error_ratio=0.04, seed=seed)
     service.policy = replace(service.policy, replicas=replace(service.policy.replicas, max=10))
     service.run(1100)
     service.rate = 1.0
     service.run(1900)
     assert max(service.replicas()) > 3
-    assert fmean(service.replicas(since=2400)) < 7
+    return fmean(service.replicas(since=2400))
+
+
+def test_errors_that_pods_do_not_cure_rarely_leave_a_small_service_near_its_maximum():
+    """With so few failures, about one search in 16 credits the pods with a chance improvement."""
+    assert fmean(map(pods_of_a_small_service_with_errors, range(4))) < 5
 
 
 def test_errors_within_the_objective_get_no_test():
