@@ -115,9 +115,7 @@ nav:
       - benchmarks/ablation.md
       - benchmarks/tuning.md
       - benchmarks/gate.md
-      - benchmarks/gate-limits.md
       - benchmarks/scale.md
-      - benchmarks/wake.md
       - benchmarks/commands.md
   - For maintainers:
       - development/architecture.md

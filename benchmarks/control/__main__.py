@@ -20,7 +20,6 @@ from benchmarks.control.bench import Bench, Only
 from benchmarks.control.cells import PROCESSES, Entry
 from benchmarks.control.contest import Arm, Contest, contest
 from benchmarks.control.loads import loads
-from benchmarks.control.natures import NATURES
 from benchmarks.control.objectives import report as objectives_report
 from benchmarks.control.objectives import targets as objectives_targets
 from benchmarks.control.objectives.agents import PlainKind, plain_agent
@@ -33,7 +32,6 @@ from benchmarks.control.scenario_report import Outcome
 from benchmarks.control.scenarios import SCENARIOS
 from benchmarks.control.table import Results
 from benchmarks.control.tuning import PAIR
-from benchmarks.control.versions import Version
 
 FOLDER = Path(__file__).parent.parent
 AGENTS, RANDOM, OBJECTIVES, STEP, BURST = "agents", "random", "objectives", "step", "burst"
@@ -125,11 +123,10 @@ def _arguments() -> argparse.Namespace:
     add("--full", action="store_true", help="run all parts, and add two weeks of the mlarge trace")
     add("--synthetic", action="store_true", help="use synthetic loads instead of the public traces")
     add("--json", type=Path, help="write the result rows to this file")
-    add("--trace", action="append", help="run only this trace, bursty load or scenario (repeatable); no report")
+    add("--trace", action="append", help="run only this trace or scenario (repeatable); no report")
     add("--part", action="append", choices=names, help="run only this part (repeatable); writes no control.md")
     add("--section", action="append", choices=list(SECTIONS), help="run only this section of objectives (repeatable)")
     add("--only", type=Only, choices=list(Only), help="run only these policies; writes no report")
-    add("--beside", action="append", default=[], type=Version.parse, help="also run the checkout LABEL=FOLDER")
     add("--processes", type=int, default=PROCESSES, help="number of worker processes")
     add("--out", type=Path, default=FOLDER, help="directory for control.md and its plots")
     add = parser.add_argument_group("tuning on random agents that the report does not use").add_argument
@@ -152,13 +149,13 @@ def _arguments() -> argparse.Namespace:
     if unknown := [name for name in arguments.kind or () if name not in kinds]:
         parser.error(f"unknown kind {unknown[0]!r}; choose from {', '.join(kinds)}")
     usual = loads(full=arguments.full, synthetic_only=arguments.synthetic)
-    known = [*(load.name for load in (*usual, *NATURES)), *SCENARIOS]
+    known = [*(load.name for load in usual), *SCENARIOS]
     if unknown := [name for name in arguments.trace or () if name not in known]:
         parser.error(f"unknown trace or scenario {unknown[0]!r}; choose from {', '.join(known)}")
     arguments.part = arguments.part or (names if arguments.full else list(USUAL))
     named = arguments.trace
-    arguments.loads = tuple(each for each in (*usual, *NATURES) if each.name in named) if named else usual
-    # Scenarios and bursty loads have their own durations. The step draws them from the measured calls.
+    arguments.loads = tuple(each for each in usual if each.name in named) if named else usual
+    # Scenarios have their own durations. The step draws them from the measured calls.
     needed = bool(set(arguments.part) - {AGENTS, RANDOM, OBJECTIVES, BURST}) and any(
         isinstance(each, Load) for each in arguments.loads
     )
@@ -240,7 +237,7 @@ def main() -> None:
     scenarios = [each for each in SCENARIOS.values() if not arguments.trace or each.name in arguments.trace]
     with Progress(console=console) as progress:
         arguments.out.mkdir(parents=True, exist_ok=True)
-        bench = Bench(chosen, seeds, arguments.processes, progress, tuple(arguments.beside))
+        bench = Bench(chosen, seeds, arguments.processes, progress)
         if AGENTS in arguments.part and scenarios and only is not Only.BASELINES:
             findings.add_scenarios(bench.run_scenarios(scenarios, range(arguments.seeds or SCENARIO_SEEDS)))
         if not arguments.trace and only is not Only.BASELINES:

@@ -16,17 +16,15 @@ from benchmarks.control import contest_report, scenario_report
 from benchmarks.control.cells import PRODUCT, Entry, Group, case_of, each, rows_of
 from benchmarks.control.contest import Contest, contest
 from benchmarks.control.loads import AnyLoad
-from benchmarks.control.objectives import arms
 from benchmarks.control.objectives.agents import PlainAgent
-from benchmarks.control.objectives.sections import STEADY, Section
 from benchmarks.control.objectives.sections import Outcome as PlainOutcome
-from benchmarks.control.plan import OURS, Part
+from benchmarks.control.objectives.sections import Section
+from benchmarks.control.plan import Part
 from benchmarks.control.population import Agent
 from benchmarks.control.scenario_report import Outcome
 from benchmarks.control.scenarios import Scenario
 from benchmarks.control.table import Results
 from benchmarks.control.tuning import PAIR, Search, tuned
-from benchmarks.control.versions import Version
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -55,7 +53,6 @@ class Bench:
     seeds: range
     processes: int
     progress: Progress
-    versions: tuple[Version, ...] = ()
 
     def run(self, part: Part) -> tuple[Results, dict[str, list[Entry]]]:
         """Return the rows of one part, and the entries that were tuned for each load."""
@@ -75,11 +72,6 @@ class Bench:
             statics = self._all(f"{part.title}: static", static, groups)
             groups = [replace(g, entries=(*g.entries, e)) for g, e in zip(groups, statics, strict=True)]
         draws = self._all(part.title, rows_of, groups)
-        for version in self.versions if part.headline else ():
-            alone = [replace(group, entries=(replace(OURS, label=version.label),)) for group in groups]
-            with version.in_new_processes():
-                theirs = self._all(f"{part.title}: {version.label}", rows_of, alone, spawn=True)
-            draws = [rows + more for rows, more in zip(draws, theirs, strict=True)]
         return Results(part.title, tuple(row for rows in draws for row in _with_pair(rows))), found
 
     def run_scenarios(self, scenarios: Sequence[Scenario], seeds: range) -> list[Outcome]:
@@ -102,29 +94,11 @@ class Bench:
 
     def run_objectives(self, section: Section, agents: Sequence[PlainAgent]) -> list[PlainOutcome]:
         """Run one section of the agents without a gate."""
-        title = f"Objectives: {section.name}"
-        if section is not STEADY or not self.versions:
-            return self._all(title, section.run, agents)
-        # An older checkout cannot simulate a hidden wait.
-        visible = [agent for agent in agents if not agent.hides_wait]
-        hidden = [agent for agent in agents if agent.hides_wait]
-        return [*self._compare_versions(visible), *self._all(title, section.run, hidden)]
+        return self._all(f"Objectives: {section.name}", section.run, agents)
 
-    def _compare_versions(self, agents: Sequence[PlainAgent]) -> list[arms.Comparison]:
-        """Run agents without a gate under the operator, its other checkouts and the baselines."""
-        found = self._all("Objectives", arms.compare, agents)
-        for version in self.versions:
-            with version.in_new_processes():
-                theirs = self._all(f"Objectives: {version.label}", arms.compare, agents, spawn=True)
-            found = [
-                replace(ours, arms=ours.arms | {version.label: other.arms[PRODUCT]})
-                for ours, other in zip(found, theirs, strict=True)
-            ]
-        return found
-
-    def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T], *, spawn: bool = False) -> list[R]:
+    def _all(self, title: str, function: Callable[[T], R], tasks: Sequence[T]) -> list[R]:
         bar = self.progress.add_task(title, total=len(tasks))
-        return each(function, tasks, lambda: self.progress.advance(bar), self.processes, spawn=spawn)
+        return each(function, tasks, lambda: self.progress.advance(bar), self.processes)
 
 
 def static(group: Group) -> Entry:

@@ -174,14 +174,12 @@ def each(
     tasks: Sequence[T],
     done: Callable[[], None],
     processes: int = PROCESSES,
-    *,
-    spawn: bool = False,
 ) -> list[R]:
     """Run the tasks in new processes, and return their results in order.
 
-    With one process and without `spawn`, this process runs them, which saves loading the kernel and the traces again.
+    With one process, this process runs them, which saves loading the kernel and the traces again.
     """
-    if processes == 1 and not spawn:
+    if processes == 1:
         results = []
         for task in tasks:
             results.append(function(task))

@@ -20,8 +20,7 @@ def choose(parser: ArgumentParser, *, synthetic: bool, needed: bool = True) -> s
     folder = collection.folder().resolve()
     missing = collection.missing(folder)
     if synthetic or (missing and not needed):
-        # If the variable were unset, a checkout of `--beside` could look for traces of its own.
-        os.environ[suite.VARIABLE] = os.devnull
+        os.environ.pop(suite.VARIABLE, None)
         return "**synthetic loads** instead of the public traces"
     if missing:
         parser.error(

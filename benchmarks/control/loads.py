@@ -15,7 +15,6 @@ from agentscaler_cli.simulate.engine.workload import measured_calls
 from agentscaler_cli.simulate.traces import suite, synthetic
 from agentscaler_cli.simulate.traces.recording import Trace
 from agentscaler_cli.simulate.traces.suite import Load
-from benchmarks.control.natures import Nature
 from benchmarks.control.profiles import Profile
 from benchmarks.traces.sessions import MAX_TOOL_SECONDS
 
@@ -27,7 +26,7 @@ class Synthetic:
     name: str
 
 
-AnyLoad = Load | Synthetic | Nature | Profile
+AnyLoad = Load | Synthetic | Profile
 
 
 def loads(*, full: bool, synthetic_only: bool) -> tuple[AnyLoad, ...]:
@@ -37,7 +36,7 @@ def loads(*, full: bool, synthetic_only: bool) -> tuple[AnyLoad, ...]:
 
 
 def draw(load: AnyLoad, seed: int) -> Trace:
-    if isinstance(load, Nature | Profile):
+    if isinstance(load, Profile):
         return load.trace(seed)
     if isinstance(load, Synthetic):
         return replace(synthetic.trace(load.name, seed=seed), name=load.name)

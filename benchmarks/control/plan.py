@@ -41,7 +41,7 @@ class Part:
     """The kinds of `tuning.Search` whose best results join the entries."""
     outages: bool = False
     headline: bool = False
-    """Whether the part appears in the summary table, and whether other checkouts run it too."""
+    """Whether the part appears in the summary table."""
 
 
 FROZEN = Variant()

@@ -84,8 +84,8 @@ def markdown(results: Results) -> str:
     return "\n".join(lines)
 
 
-def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
-    """Render one row per variant and policy (default: all). Changes and reversals are those of the worst trace."""
+def headline(variants: Sequence[Results]) -> str:
+    """Render one row per variant and policy. Changes and reversals are those of the worst trace."""
     columns = ["variant", "policy", "cost", "cost / best pair", "traces above 1 %", "changes/h", "reversals/h"]
     columns += ["violations %"]
     if any(row.outages for each in variants for row in each.rows):  # The default parts have no outages or caches.
@@ -94,7 +94,7 @@ def headline(variants: Sequence[Results], policies: Sequence[str] = ()) -> str:
     lines += [
         table_row([each.title, policy, *_summed_up(each, policy)][: len(columns)])
         for each in variants
-        for policy in policies or each.policies
+        for policy in each.policies
     ]
     return "\n".join(lines)
 

@@ -1,7 +1,6 @@
-"""A model provider, an agent and clients that stream tokens: `python streaming.py ROLE ...`.
+"""A model provider, an agent and clients that stream tokens. `python streaming.py ROLE ...` runs one of the servers.
 
-The file needs only the standard library, so that a pod can run it from a ConfigMap. It parses only as much HTTP as this
-benchmark needs, which leaves most of the machine to the proxy.
+They parse only as much HTTP as this benchmark needs, which leaves most of the machine to the proxy.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ import re
 import ssl
 import time
 from collections.abc import Awaitable, Callable
-from dataclasses import asdict, dataclass, field
+from dataclasses import dataclass
 from functools import partial
 from urllib.parse import urlsplit
 
@@ -30,7 +29,6 @@ PATIENCE_SECONDS = 30.0
 _EVENT_END = b"\n\n"
 _BODY_END = b"0\r\n\r\n"
 _LENGTH = re.compile(rb"content-length: *(\d+)", re.IGNORECASE)
-_HEALTHY = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 _STREAM = b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nTransfer-Encoding: chunked\r\n\r\n"
 _PROMPT = json.dumps({"model": "large", "stream": True, "messages": [{"role": "user", "content": "word " * 400}]})
 _COMPLETION = {
@@ -48,33 +46,17 @@ _TOKEN = b"%x\r\n%s\r\n" % (len(_EVENT), _EVENT)
 Responder = Callable[[asyncio.StreamWriter], Awaitable[None]]
 
 
-@dataclass(frozen=True)
-class Seen:
-    """What the clients of one load saw. Times are in seconds."""
-
-    runs: int
-    failed_runs: int
-    tokens: int
-    seconds: float
-    first_token_p50: float
-    first_token_p99: float
-    gap_p99: float
-    run_p50: float
-
-
 @dataclass
-class _Samples:
-    """The times of all runs so far, in seconds."""
+class Seen:
+    """What the clients of one load saw."""
 
-    first_tokens: list[float] = field(default_factory=list)
-    gaps: list[float] = field(default_factory=list)
-    runs: list[float] = field(default_factory=list)
+    tokens: int = 0
     failed_runs: int = 0
 
 
 async def load(host: str, port: int, streams: int, seconds: float) -> Seen:
     """Keep this many runs open. No run starts after `seconds`."""
-    samples = _Samples()
+    seen = Seen()
     began = time.monotonic()
 
     async def client(number: int) -> None:
@@ -82,44 +64,26 @@ async def load(host: str, port: int, streams: int, seconds: float) -> Seen:
         while time.monotonic() < began + seconds:
             try:
                 async with asyncio.timeout(PATIENCE_SECONDS):
-                    await _run(host, port, samples)
+                    await _run(host, port, seen)
             except (OSError, EOFError):
-                samples.failed_runs += 1
+                seen.failed_runs += 1
                 await asyncio.sleep(RUN_SECONDS)
 
     await asyncio.gather(*map(client, range(streams)))
-    return Seen(
-        runs=len(samples.runs) + samples.failed_runs,
-        failed_runs=samples.failed_runs,
-        tokens=len(samples.first_tokens) + len(samples.gaps),
-        seconds=time.monotonic() - began,
-        first_token_p50=_quantile(samples.first_tokens, 0.5),
-        first_token_p99=_quantile(samples.first_tokens, 0.99),
-        gap_p99=_quantile(samples.gaps, 0.99),
-        run_p50=_quantile(samples.runs, 0.5),
-    )
+    return seen
 
 
-async def _run(host: str, port: int, samples: _Samples) -> None:
-    """Send one run, and record when its tokens arrive."""
-    began = time.monotonic()
-    previous = began
+async def _run(host: str, port: int, seen: Seen) -> None:
+    """Send one run, and count its tokens."""
     reader, writer = await asyncio.open_connection(host, port)
     try:
         await _post(reader, writer, host, "/run")
-        for number in range(TOKENS_PER_RUN):
+        for _ in range(TOKENS_PER_RUN):
             await reader.readuntil(_EVENT_END)
-            now = time.monotonic()
-            (samples.gaps if number else samples.first_tokens).append(now - previous)
-            previous = now
+            seen.tokens += 1
         await reader.readuntil(_BODY_END)
-        samples.runs.append(time.monotonic() - began)
     finally:
         writer.close()
-
-
-def _quantile(values: list[float], share: float) -> float:
-    return sorted(values)[int(share * len(values))] if values else float("nan")
 
 
 async def _post(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str, path: str) -> None:
@@ -161,7 +125,7 @@ async def _relay(base_url: str, client: asyncio.StreamWriter) -> None:
 
 
 async def _serve(respond: Responder, host: str, port: int, tls: ssl.SSLContext | None = None) -> None:
-    """Answer each POST with `respond`, and any other request as a probe."""
+    """Answer each request with `respond`."""
 
     async def connection(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
@@ -169,10 +133,7 @@ async def _serve(respond: Responder, host: str, port: int, tls: ssl.SSLContext |
                 head = await reader.readuntil(b"\r\n\r\n")
                 if length := _LENGTH.search(head):
                     await reader.readexactly(int(length[1]))
-                if head.startswith(b"POST"):
-                    await respond(writer)
-                else:
-                    writer.write(_HEALTHY)
+                await respond(writer)
         except (OSError, EOFError):
             writer.close()
 
@@ -183,21 +144,17 @@ async def _serve(respond: Responder, host: str, port: int, tls: ssl.SSLContext |
 def main() -> None:
     """Run one role."""
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("role", choices=("provider", "agent", "clients"))
-    parser.add_argument("host", help="the address to listen on, or that of the clients' server")
+    parser.add_argument("role", choices=("provider", "agent"))
+    parser.add_argument("host", help="the address to listen on")
     parser.add_argument("port", type=int)
     parser.add_argument("--certificate", help="the provider's certificate and key, in one file")
-    parser.add_argument("--streams", type=int, default=8)
-    parser.add_argument("--seconds", type=float, default=10.0)
     args = parser.parse_args()
     if args.role == "provider":
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(args.certificate)
         asyncio.run(_serve(_generate, args.host, args.port, tls))
-    elif args.role == "agent":
-        asyncio.run(_serve(partial(_relay, os.environ["OPENAI_BASE_URL"]), args.host, args.port))
     else:
-        print(json.dumps(asdict(asyncio.run(load(args.host, args.port, args.streams, args.seconds)))))
+        asyncio.run(_serve(partial(_relay, os.environ["OPENAI_BASE_URL"]), args.host, args.port))
 
 
 if __name__ == "__main__":

@@ -61,7 +61,7 @@ class _Pod:
 def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequence[str] = ()) -> list[Row]:
     """Measure the gate, Go's reverse proxy and the gates of the commits in `baselines`."""
     compile_gate()
-    certificate = write_certificate(directory, f"IP:{_HOST}")
+    certificate = _write_certificate(directory)
     port = free_port()
     url = f"https://{_HOST}:{port}"
     provider = _program(directory, "provider", port, f"--certificate={certificate}")
@@ -78,11 +78,11 @@ def measure_all(directory: Path, rounds: int, seconds: float, baselines: Sequenc
         return [row for streams in STREAMS for row in _compare(pods, streams, rounds, seconds)]
 
 
-def write_certificate(directory: Path, name: str) -> Path:
-    """Write a self-signed certificate and its key to one file. `name` is an address, such as `DNS:provider`."""
+def _write_certificate(directory: Path) -> Path:
+    """Write a self-signed certificate and its key to one file."""
     path = directory / "provider.pem"
     key = ("-newkey", "rsa:2048", "-nodes", "-keyout", "-")
-    subject = ("-subj", "/CN=provider", "-addext", f"subjectAltName={name}")
+    subject = ("-subj", "/CN=provider", "-addext", f"subjectAltName=IP:{_HOST}")
     path.write_bytes(
         subprocess.run(["openssl", "req", "-x509", *key, *subject], check=True, capture_output=True).stdout
     )

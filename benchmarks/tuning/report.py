@@ -15,7 +15,7 @@ def introduction(seeds: int) -> str:
     return f"""# Cache and breaker tuning against fixed values
 
 `python -m benchmarks.tuning` wrote this page with {seeds} seeds, on a virtual clock. The
-[README](README.md#cache-and-breaker-tuning) describes the method and discusses the results. A missed target is bold.
+[manual](../docs/benchmarks/tuning.md) describes the method and discusses the results. A missed target is bold.
 
 - **Breakers.** A cell has the failed runs, the mean duration of the others, and the calls that failed at the provider.
   The target is at most {MAX_EXTRA_FAILED_POINTS:g} point more failed runs than with the row's best fixed value.

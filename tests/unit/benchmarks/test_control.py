@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 from xml.etree import ElementTree as ET
 
-import numpy as np
 import pytest
 
 from agentscaler_cli.simulate.policies import Static
@@ -17,7 +16,6 @@ from agentscaler_cli.simulate.score import Row
 from benchmarks.control import bars, cells, plot, scenario_report, table
 from benchmarks.control.bars import Bar
 from benchmarks.control.bench import Only
-from benchmarks.control.natures import NATURES
 from benchmarks.control.plan import OURS, PARTS
 from benchmarks.control.profiles import Profile, steady
 from benchmarks.control.scenario_report import Outcome
@@ -130,11 +128,9 @@ def test_breakers_are_judged_by_all_wasted_calls_together() -> None:
     assert "91.7 % fewer" in lines[0].measured
 
 
-def test_summary_table_lists_the_late_traces_of_each_version() -> None:
+def test_summary_table_lists_the_late_traces_of_each_policy() -> None:
     ours = [row("a", "new", 0, 1.0, cost_ratio_hindsight=1.1), row("b", "new", 0, 4.0, reversals_per_hour=3.0)]
-    text = table.headline(
-        [results([*ours, row("a", "old", 0, 3.0, late=1.2), row("b", "old", 0, 3.0)])], ["new", "old"]
-    )
+    text = table.headline([results([*ours, row("a", "old", 0, 3.0, late=1.2), row("b", "old", 0, 3.0)])])
     assert "| variant | new | 2.000 | 1.100 | none | 5.0 | 3.0 |" in text
     assert "| variant | old | 3.000 | - | a 1.20 | 5.0 | 0.0 |" in text
 
@@ -207,16 +203,6 @@ def test_ceiling_scenarios_saturate_where_littles_law_says(name: str, pods: int)
     ample = simulate(case, Static(4 * pods, 64))
     assert ample.failed_percent == 0
     assert ample.p95_seconds == pytest.approx(10.0, rel=0.04)  # The 95th percentile of the run durations.
-
-
-def test_every_nature_is_burstier_than_poisson_and_differs_by_seed() -> None:
-    for nature in NATURES:
-        first, again, second = (nature.trace(seed).arrivals_seconds for seed in (0, 0, 1))
-        assert np.array_equal(first, again)
-        assert not np.array_equal(first, second)
-        # The variance between neighboring minutes equals the mean for Poisson arrivals.
-        minutes = np.bincount((first // 60).astype(int))
-        assert np.square(np.diff(minutes)).mean() / 2 > 2 * minutes.mean()
 
 
 def test_operator_and_baseline_cells_partition_a_part() -> None:
