@@ -26,17 +26,15 @@ def is_active(value: float, activation_threshold: float = 0.0) -> bool:
     return value > activation_threshold
 
 
-def trigger_value(samples: Sequence[float], *, ignore_null: bool = True) -> float:
+def trigger_value(samples: Sequence[float]) -> float:
     """Return the metric that KEDA derives from a query result. By default, no sample, NaN and infinity become 0.
 
     Raises:
-        ValueError: there are several series, or there is no usable value and `ignoreNullValues` is off.
+        ValueError: there are several series.
     """
     if len(samples) > 1:
         raise ValueError("the query gives several series")
     if not samples or not isfinite(samples[0]):
-        if not ignore_null:
-            raise ValueError("the query gives no value")
         return 0.0
     return samples[0]
 

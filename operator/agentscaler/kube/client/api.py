@@ -198,19 +198,16 @@ class KubeApi:
         """Send a POST that stores nothing, such as an access review. It does not require leadership."""
         return await self._read(Request("POST", path, {}, body, "application/json"))
 
-    async def create(
-        self, path: str, body: Body, *, field_manager: str, dry_run: bool = False, strict: bool = False
-    ) -> Body:
+    async def create(self, path: str, body: Body, *, field_manager: str, strict: bool = False) -> Body:
         """Create an object in the collection `path`. Raises `Conflict` with `exists` if the name is taken.
 
         Args:
             path: Path of the collection.
             body: The object.
             field_manager: Who owns the fields.
-            dry_run: Check everything, store nothing.
             strict: Reject unknown and duplicate fields.
         """
-        params = _write_params(field_manager, dry_run=dry_run, strict=strict)
+        params = _write_params(field_manager, strict=strict)
         return await self._write(Request("POST", path, params, body, "application/json"))
 
     async def patch(
@@ -221,7 +218,6 @@ class KubeApi:
         field_manager: str,
         content_type: str = MERGE,
         force: bool = False,
-        dry_run: bool = False,
         strict: bool = False,
     ) -> Body:
         """Patch an object. Raises `Conflict` if a precondition fails or, with APPLY, another manager owns a field.
@@ -232,10 +228,9 @@ class KubeApi:
             field_manager: Who owns the fields.
             content_type: MERGE, APPLY (server-side apply) or JSON.
             force: With APPLY: take fields over from their owners.
-            dry_run: Check everything, store nothing.
             strict: Reject unknown and duplicate fields.
         """
-        params = _write_params(field_manager, dry_run=dry_run, strict=strict)
+        params = _write_params(field_manager, strict=strict)
         if content_type == APPLY:
             params["force"] = "true" if force else "false"
         return await self._write(Request("PATCH", path, params, body, content_type))
@@ -346,9 +341,8 @@ class KubeApi:
         return self._paused_until[namespace] - time.monotonic() if namespace in self._paused_until else 0.0
 
     def _announced(self, request: Request, response: Body) -> Body:
-        if "dryRun" not in request.params:
-            for observer in self.on_write:
-                observer(request.access, response)
+        for observer in self.on_write:
+            observer(request.access, response)
         return response
 
     async def _send(self, request: Request, threads: ThreadPoolExecutor, leadership: Leadership | None = None) -> Body:
@@ -371,10 +365,8 @@ def named(name: str) -> str:
     return f"metadata.name={name}"
 
 
-def _write_params(field_manager: str, *, dry_run: bool, strict: bool) -> dict[str, str | int]:
+def _write_params(field_manager: str, *, strict: bool) -> dict[str, str | int]:
     params: dict[str, str | int] = {"fieldManager": field_manager}
-    if dry_run:
-        params["dryRun"] = "All"
     if strict:
         params["fieldValidation"] = "Strict"
     return params

@@ -143,8 +143,6 @@ async def test_own_write_is_visible_before_its_event(world: World, recorder: Rec
     assert (await world.live())["one"].workload is None
     recorder.stalled = True
     body = deployment((await world.records())["one"], replicas=2)
-    await proxied.create(DEPLOYMENTS.path(world.namespace), body, field_manager=MANAGER, dry_run=True)
-    assert (await cached(world)).workload is None
     await proxied.create(DEPLOYMENTS.path(world.namespace), body, field_manager=MANAGER)
     assert (await cached(world)).target(restart_delivery=False).replicas == 2
 

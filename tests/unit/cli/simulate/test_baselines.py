@@ -260,9 +260,9 @@ def test_the_kpas_delay_holds_the_highest_value_as_upstream_does(row: Row) -> No
 def test_keda_trigger_values_match_upstream(row: Row) -> None:
     if row["expect"] == "error":
         with pytest.raises(ValueError, match="the query gives"):
-            trigger_value(row["samples"], ignore_null=row["ignore_null"])
+            trigger_value(row["samples"])
     else:
-        assert trigger_value(row["samples"], ignore_null=row["ignore_null"]) == row["expect"]
+        assert trigger_value(row["samples"]) == row["expect"]
 
 
 def test_fixtures_have_the_expected_number_of_cases() -> None:

@@ -454,14 +454,14 @@ async def test_write_sends_its_options() -> None:
         path = DEPLOYMENTS.path("a", "b")
         await api.patch(path, {"kind": "Deployment"}, field_manager="m", content_type=APPLY, force=True, strict=True)
         await api.delete(path, uid="u")
-        await api.create(DEPLOYMENTS.path("a"), {"x": 1}, field_manager="m", dry_run=True)
+        await api.create(DEPLOYMENTS.path("a"), {"x": 1}, field_manager="m")
         assert server.asked[0][2:] == (
             {"fieldManager": "m", "fieldValidation": "Strict", "force": "true"},
             "application/apply-patch+yaml",
             {"kind": "Deployment"},
         )
         assert server.asked[1][4]["preconditions"] == {"uid": "u"}
-        assert server.asked[2][2] == {"fieldManager": "m", "dryRun": "All"}
+        assert server.asked[2][2] == {"fieldManager": "m"}
         assert api.requests == {
             ("patch", "deployments.apps"): 1,
             ("delete", "deployments.apps"): 1,
