@@ -123,6 +123,7 @@ FAMILIES = (
     ),
     Family("helm", {"helm": "helm.sh/helm/v4/cmd/helm"}, ("-ldflags", f"{STRIP} {_helm_version('helm', 'v4')}")),
     Family("helm3", {"helm3": "helm.sh/helm/v3/cmd/helm"}, ("-ldflags", f"{STRIP} {_helm_version('helm3', 'v3')}")),
+    Family("actionlint", {"actionlint": "github.com/rhysd/actionlint/cmd/actionlint"}, UNOPTIMIZED),
     Family(
         "prometheus-kubernetes",
         {"prometheus-kubernetes": "github.com/prometheus/prometheus/cmd/prometheus"},
