@@ -117,7 +117,7 @@ def quantity(name: str, value: float | str | None) -> str:
         case "seconds":
             return f"{number:.2f}s" if number >= 1 else f"{1000 * number:.0f}ms"
         case _:
-            return f"{number:.4g}"
+            return wording.rounded(number)
 
 
 def format_cache(settings: dict[str, Any]) -> str:

@@ -24,6 +24,8 @@ def test_ages_read_as_kubectl_writes_them(seconds: float, words: str) -> None:
         ("queueWait", "0.25", "250ms"),
         ("latency", 12.5, "12.50s"),
         ("inFlight", "12", "12"),
+        ("inFlight", 7.738, "7.7"),
+        ("appliedGeneration", 12345, "12345"),
         ("inFlight", None, "-"),
     ],
 )

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import pytest
+
 from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
 from agentscaler_cli.subcommands.inspection.explain import explained, from_status
 from agentscaler_cli.subcommands.inspection.objectives import objective_rows
@@ -56,6 +58,28 @@ def test_nothing_is_called_met_while_the_work_is_not_visible():
         "conditions": [{"type": "ObjectivesMet", "status": "Unknown", "reason": "NoRunsYet", "message": message}],
     }
     assert [row.state.plain for row in objective_rows(status)] == [message, "Unknown, for the same reason.", "-"]
+
+
+@pytest.mark.parametrize(
+    ("message", "health", "measured"),
+    [
+        ("latency has no data. See the MetricsAvailable condition.", "Fresh", "-"),
+        (f"{UNSEEN_WORK} Add spec.gate.", "Fresh", "-"),
+        ("No objective is missed.", "Stale", "-"),
+        ("No objective is missed.", "Invalid", "-"),
+        ("latency is missed. More pods did not help.", "Partial", "10ms"),
+        (f"latency is missed. More pods did not help.\n{UNSEEN_WORK} Add spec.gate.", "Fresh", "10ms"),
+        ("errorRate has no data. Map counters.", "Fresh", "10ms"),
+    ],
+)
+def test_a_value_is_shown_only_if_it_measures_the_objective(message: str, health: str, measured: str):
+    status = STATUS | {
+        "signals": [{"name": "latency", "value": "0.01", "health": health}],
+        "conditions": [{"type": "ObjectivesMet", "message": message}],
+    }
+    latency = objective_rows(status)[0]
+    assert latency.measured == measured
+    assert measured != "-" or latency.state.plain != "Met."
 
 
 def test_nothing_is_called_met_that_an_older_operator_did_not_judge():

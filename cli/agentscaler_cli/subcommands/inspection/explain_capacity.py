@@ -101,14 +101,18 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
     if capacity.reports_no_run_times:
         yield "Conservative sizing", UNMEASURED
     if (limit := state.search.limit) > 0:
-        yield "Rate per pod", f"at most {60 * limit:.3g} runs a minute, because {_HARMS[state.search.sign]} above that"
+        harm = _HARMS[state.search.sign]
+        yield "Rate per pod", f"at most {counted(60 * limit, 'run')} a minute, because {harm} above that"
 
 
 def _seen_rows(state: ControllerState) -> Iterator[tuple[str, str]]:
     """Describe the evidence for pods that export only their own metrics."""
     yield "Capacity", f"unknown; a pod was seen to hold at least {counted(round(state.peak.runs), 'run')}"
     if good_rate := state.search.good:
-        yield "Served rate", f"{60 * good_rate:.3g} runs a minute per pod; scale-in exceeds it only in small steps"
+        yield (
+            "Served rate",
+            f"{counted(60 * good_rate, 'run')} a minute per pod; scale-in exceeds it only in small steps",
+        )
 
 
 def unseen_calls_rows(capacity: Capacity, limits: Collection[str]) -> Iterator[tuple[str, str]]:

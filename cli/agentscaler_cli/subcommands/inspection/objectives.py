@@ -15,6 +15,8 @@ from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Health
 from agentscaler_cli.common.formatting import DASH, plain_table, quantity
 
+_SAME_REASON = "Unknown, for the same reason."
+
 
 class ObjectiveRow(NamedTuple):
     """One objective, formatted."""
@@ -41,7 +43,19 @@ def objective_rows(status: Mapping[str, Any], record: Mapping[str, Any] | None =
     if not message or not names:
         return ()
     lines = _lines_by_objective(message, names)
-    return tuple(_row(name, given[name], measured[name].get("value"), limit, lines.get(name)) for name in names)
+    values = {name: _value(name, measured[name], lines.get(name, "")) for name in names}
+    return tuple(_row(name, given[name], values[name], limit, lines.get(name)) for name in names)
+
+
+def _value(name: Objective, signal: Mapping[str, Any], line: str) -> float | str | None:
+    """Return the value of an objective's signal, or None if the operator does not take it for a measurement.
+
+    A signal can have a value that says nothing about the runs. For example, the latency of an agent whose runs are not
+    visible is that of its probes.
+    """
+    is_unjudged = line.startswith((f"{name} has no data", UNSEEN_WORK, _SAME_REASON))
+    is_untrusted = signal.get("health") in {Health.STALE, Health.INVALID, Health.ERROR}
+    return None if is_unjudged or is_untrusted else signal.get("value")
 
 
 def _lines_by_objective(message: str, names: list[Objective]) -> dict[Objective, str]:
@@ -53,7 +67,7 @@ def _lines_by_objective(message: str, names: list[Objective]) -> dict[Objective,
         return own
     # The values that are measured on other requests than the agent's work must not be shown as met.
     of_runs = [name for name in names if name is not Objective.MEMORY and name not in own]
-    return dict.fromkeys(of_runs[1:], "Unknown, for the same reason.") | dict.fromkeys(of_runs[:1], unseen) | own
+    return dict.fromkeys(of_runs[1:], _SAME_REASON) | dict.fromkeys(of_runs[:1], unseen) | own
 
 
 def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
