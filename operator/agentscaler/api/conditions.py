@@ -269,9 +269,10 @@ class Reason(StrEnum):
     """On `MetricsAvailable` and `Ready` (False). Every scrape of the pods fails. Check that the pods are running and
     serve metrics, and that no NetworkPolicy blocks Prometheus."""
     WRONG_FRAMEWORK = "WrongFramework"
-    """On `MetricsAvailable` and `Ready` (False). Prometheus scrapes the pods, but they export none of the metrics
+    """On `MetricsAvailable` and `Ready` (False). Prometheus scrapes the pods, but they record no run in the metrics
     of `spec.framework`, of `spec.signals.overrides` or, if neither is set, of a known exporter. The message says what
-    they export instead. Correct or remove the framework, correct the overrides, or add `spec.gate`."""
+    they export instead. If the agent uses WebSockets, add `spec.gate`, because HTTP metrics do not show that work.
+    Otherwise correct or remove the framework, correct the overrides, or add `spec.gate`."""
     NOT_SCRAPED = "NotScraped"
     """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars. Set
     `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them. For kube-prometheus-stack, also

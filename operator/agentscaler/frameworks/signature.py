@@ -16,8 +16,26 @@ from agentscaler.frameworks.registry import PRESETS
 _EXPECTED: Final = ("requests", "duration", "in_flight")
 """Without at least one of these, the load is unknown."""
 _MAX_NAMES: Final = 5
-GATE: Final = "add spec.gate to measure an HTTP agent with the gate sidecar"
+GATE: Final = "add spec.gate to measure an HTTP or WebSocket agent with the gate sidecar"
 RECOGNIZE: Final = "Remove spec.framework, so that the operator recognizes their exporter."
+_COUNT_WITH_GATE: Final = (
+    "If the agent streams or uses WebSockets, add spec.gate, and set spec.tuning.workers.initial to the runs that a "
+    "pod executes at once. If it works after its response, also set spec.gate.providers."
+)
+"""The remedy for unread work that needs no suitable metric in the agent."""
+_NAME_TIMER: Final = "Alternatively, name a metric that times whole runs in spec.signals.overrides."
+"""The remedy for work in another metric. That metric may time only a part of a run, such as the first token."""
+_SELECT_LABELS: Final = (
+    "By default, only POST requests are runs. To count other requests without a gate, such as GET streams, select "
+    "their label values in spec.signals.overrides."
+)
+"""The remedy for work in a metric that the operator reads with other label values."""
+_AWAIT_METHOD: Final = (
+    "Without a gate, the operator counts GET streams as runs once several have ended, unless POST requests have been "
+    "runs before. For that, set spec.objectives.latency to a target that the streams can meet. Alternatively, select "
+    "the runs' label values in spec.signals.overrides."
+)
+"""The same for a recognized exporter, for which `recognition` chooses the method."""
 _OF_REQUESTS: Final = re.compile("request|response|latency|duration")
 """Part of a name that suggests a metric of requests."""
 
@@ -35,12 +53,23 @@ def likely_framework(framework: str, seen: Collection[str]) -> str:
     return likely if others[likely] else ""
 
 
-def unread_work(metrics: Sequence[str]) -> str:
-    """Build the message for pods that record work in some metrics, while the mapped ones show no run."""
+def unread_work(metrics: Sequence[str], mapped: Collection[str], *, is_recognized: bool) -> str:
+    """Build the message for pods that record work in some metrics, while the mapped ones show no run.
+
+    The gate comes first, because no choice among HTTP metrics shows the work on a WebSocket or after a response.
+
+    Args:
+        metrics: The metrics that record work.
+        mapped: The names of the metrics from which the operator reads the load.
+        is_recognized: Whether the operator has chosen all of those itself.
+    """
+    if {name.removesuffix("_bucket") for name in mapped}.isdisjoint(metrics):
+        alternative = _NAME_TIMER
+    else:
+        alternative = _AWAIT_METHOD if is_recognized else _SELECT_LABELS
     return (
-        f"The pods record work in {', '.join(metrics[:_MAX_NAMES])}, but the metrics that the operator reads show no "
-        "run. By default, only POST requests are runs, so GET streams are not counted. Give the right metric names and "
-        f"label values in spec.signals.overrides, or {GATE}."
+        f"The pods record work in {', '.join(metrics[:_MAX_NAMES])}, but the series that the operator reads show no "
+        f"run. {_COUNT_WITH_GATE} {alternative}"
     )
 
 
@@ -73,7 +102,7 @@ def metrics_mismatch(framework: str, seen: Collection[str]) -> str:
     if likely:
         return f"{head}. They export {shown}. Set spec.framework: {likely}, or {GATE}."
     return (
-        f"{head}. They export {shown}. Name the agent's metrics in spec.signals.overrides, or {GATE}. "
+        f"{head}. They export {shown}. To measure an HTTP or WebSocket agent, add spec.gate. {_NAME_TIMER} "
         "Many exporters create their metrics with the first request, so send one."
     )
 

@@ -12,7 +12,13 @@ from typing import Final
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.frameworks.registry import PRESETS
-from agentscaler.frameworks.signature import has_other_exporter, likely_framework, metrics_mismatch, unread_work
+from agentscaler.frameworks.signature import (
+    has_other_exporter,
+    likely_framework,
+    metric_names,
+    metrics_mismatch,
+    unread_work,
+)
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.evaluation import silence
 from agentscaler.signals.query.request import SignalRequest
@@ -152,7 +158,9 @@ def _unread_message(request: SignalRequest, names: Collection[str], unread_metri
         return ""
     if not request.overrides and has_other_exporter(request.preset, names):
         return metrics_mismatch(request.preset, names)
-    return unread_work(unread_metrics)
+    mapped = {each.metric.name.partition("|")[0] for each in request.overrides if each.field in _OF_LOAD}
+    mapped.update(metric_names(PRESETS[request.preset].metrics, _OF_LOAD))
+    return unread_work(unread_metrics, mapped, is_recognized=request.has_builtin_overrides)
 
 
 def _explained(note: _Note, seen: Observation, now: float) -> Observation:

@@ -70,6 +70,10 @@ def url() -> Iterator[str]:
     stage.series(f"{RUNS}_sum", lower_case, lambda offset: 10 * min(offset, 150), first=RELEASED)
     streams = add_new_pod(stage, "streaming", probes=True) | {"http_request_method": "GET"}
     stage.gauge(ACTIVE, 20, streams, first=RELEASED)
+    sockets = add_new_pod(stage, "websocket", probes=True)
+    stage.histogram("first_token_seconds", 1, SHARES, 2, sockets, first=RELEASED)
+    events = add_new_pod(stage, "events") | {"http_request_method": "GET"}
+    stage.histogram(RUNS, 1, SHARES, 10, events, first=RELEASED)
     add_new_pod(stage, "half-scraped")
     stage.gauge("up", 0, target("half-scraped", job="other"), first=RELEASED)
     add_old_pod(stage, "half-scraped", is_busy=False)
@@ -133,6 +137,25 @@ async def test_work_that_the_mapping_misses_is_reported(url: str, workload: str,
     assert reason == Reason.WRONG_FRAMEWORK
     assert f"record work in {metric}," in message
     assert (seen.value(S.IN_FLIGHT), runs) == (None, {})
+
+
+@pytest.mark.parametrize(
+    ("mapping", "is_recognized"),
+    [({}, False), (MAPPING, False), (MAPPING, True)],
+    ids=["preset", "overrides", "recognized"],
+)
+@pytest.mark.parametrize(("workload", "has_other_labels"), [("websocket", False), ("events", True)])
+async def test_unread_work_first_gets_the_gate_and_then_the_advice_that_fits_its_metric(
+    url: str, workload: str, *, has_other_labels: bool, mapping: dict, is_recognized: bool
+) -> None:
+    seen, _ = await observe(url, replace(asked(workload, mapping), has_builtin_overrides=is_recognized))
+    _, message = seen.problems[0]
+    _, remedy, *alternatives = message.split(". ")
+    assert "WebSockets, add spec.gate, and set spec.tuning.workers.initial" in remedy, message
+    assert "spec.signals.overrides" in alternatives[-1]
+    assert ("GET streams" in message) == has_other_labels
+    assert ("times whole runs" in message) != has_other_labels
+    assert ("spec.objectives.latency" in message) == (has_other_labels and is_recognized)
 
 
 @MAPPINGS

@@ -191,7 +191,6 @@ def test_metrics_of_another_framework_suggest_it_or_the_gate(named: str, seen: s
 @pytest.mark.parametrize("seen", ["my_runs_total", "gen_ai_client_operation_duration_seconds_count", "intent_total"])
 def test_unrelated_metrics_suggest_the_gate(seen: str) -> None:
     message = metrics_mismatch("aiecs", {seen})
-    assert "add spec.gate" in message
-    assert "spec.signals.overrides" in message
+    assert message.index("WebSocket agent, add spec.gate") < message.index("spec.signals.overrides")
     assert "with the first request, so send one" in message, "the overrides may be right"
     assert "Set spec.framework" not in message
