@@ -214,7 +214,7 @@ def test_a_benchmark_without_traces_names_the_remedy(
     assert "Run `make bench-traces`" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize("arguments", [["--part", "agents"], ["--trace", "flash_crowds"], ["--synthetic"]])
+@pytest.mark.parametrize("arguments", [["--part", "agents"], ["--trace", "healthy"], ["--synthetic"]])
 def test_synthetic_loads_need_no_traces(arguments: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sys, "argv", ["benchmark", *arguments])
     assert "**synthetic loads**" in control._arguments().data
