@@ -44,6 +44,9 @@ def read_objects(file: Path, kinds: Collection[str]) -> list[dict[str, Any]]:
         parts = split(read_text(source))
         text = "".join(_abridged(each, kinds) for each in parts)
         values = documents(text)
+    except IsADirectoryError:
+        remedy = "pass a file, or pipe in the output of `helm template` or `kubectl kustomize` with `-f -`"
+        raise CliError(f"{name} is a directory: {remedy}", exit_code=2) from None
     except (OSError, ValueError) as error:
         raise CliError(f"{name}: {error}", exit_code=2) from error
     except yaml.YAMLError as error:

@@ -146,7 +146,7 @@ def _without(values: list[Any], removed: Collection[int]) -> list[Any]:
 
 def _as_json(text: str, lines_before: int, budget: Budget) -> str:
     try:
-        return json.dumps(documents(text.removeprefix("..."), budget))
+        return json.dumps(documents(text.removeprefix("..."), budget, is_typed=False))
     except yaml.YAMLError as error:
         raise InjectError(f"the input is not valid YAML: {syntax_error(error, text, lines_before)}") from error
     except LimitError as error:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from itertools import islice, pairwise
+from math import isinf
 from typing import Any, Final
 
 import yaml
@@ -31,12 +32,14 @@ _NO_BREAK_PROBLEM: Final = "the line has a no-break space: replace it with a spa
 _TAB_PROBLEM: Final = "the line is indented with a tab: replace it with spaces"
 
 
-def documents(text: str, budget: limits.Budget | None = None) -> list[Any]:
+def documents(text: str, budget: limits.Budget | None = None, *, is_typed: bool = True) -> list[Any]:
     """Parse all documents of a YAML or JSON text into JSON values.
 
     Args:
         text: The documents.
         budget: What the rest of the file has used, if the text is a part of one.
+        is_typed: Whether a person has written the text, so that a no-break space beside a value is a mistake. Helm
+            removes the quotes of such a value, so its output has to be read as kubectl reads it.
 
     Raises:
         yaml.YAMLError: The text is neither YAML nor JSON.
@@ -51,7 +54,8 @@ def documents(text: str, budget: limits.Budget | None = None) -> list[Any]:
             raise
         except ValueError:  # It may be YAML in flow style.
             budget.values = before
-    return list(_loaded(_KubernetesLoader, text, budget, _KubernetesLoader.get_all_data))
+    loader = _KubernetesLoader if is_typed else _RenderedLoader
+    return list(_loaded(loader, text, budget, loader.get_all_data))
 
 
 def _loaded(kind: type[_TextLoader], text: str, budget: limits.Budget, read: Callable[[_TextLoader], Any]) -> Any:
@@ -155,6 +159,7 @@ def _number(text: str) -> float | int:
 
 class _TextLoader(yaml.SafeLoader):
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  (PyYAML's way; it copies before it adds)
+    is_typed = True
 
     def __init__(self, text: str, budget: limits.Budget, parser: object = None) -> None:
         super().__init__(text if parser is None else "")
@@ -184,7 +189,7 @@ class _TextLoader(yaml.SafeLoader):
         values, characters, outer_deepest = budget.values, budget.characters, self._deepest
         is_scalar = isinstance(event, yaml.ScalarEvent)
         budget.spend(1, len(event.value) if is_scalar else 0)
-        if is_scalar and not event.style and not event.value.isascii():
+        if self.is_typed and is_scalar and not event.style and not event.value.isascii():
             _reject_no_break_space(event, index)
         self._depth += not is_scalar
         self._deepest = self._depth
@@ -229,14 +234,20 @@ class _KubernetesLoader(_TextLoader):
         str(value)  # fails for thousands of digits, which Python can parse in base 16 but not print
         return value
 
-    def fraction(self, node: yaml.ScalarNode) -> float | int:
-        """Parse a float, including `.inf` and `.nan`, although JSON has neither."""
+    def fraction(self, node: yaml.ScalarNode) -> float | int | str:
+        """Parse a float. As in Go, one that overflows is a string, such as the commit hash `12e4567`."""
         text = node.value.replace("_", "").lower()
-        return float(text.replace(".inf", "inf").replace(".nan", "nan")) if text[-1] in "fn" else _number(text)
+        if text[-1] in "fn":  # YAML has `.inf` and `.nan`, although JSON has neither
+            return float(text.replace(".inf", "inf").replace(".nan", "nan"))
+        return str(node.value) if isinf(float(text)) else _number(text)
 
     def truth(self, node: yaml.ScalarNode) -> bool:
         """Parse a boolean."""
         return node.value.lower() in _TRUE
+
+
+class _RenderedLoader(_KubernetesLoader):
+    is_typed = False
 
 
 class _KubernetesDumper(yaml.SafeDumper):
@@ -247,7 +258,8 @@ class _KubernetesDumper(yaml.SafeDumper):
     def text(self, value: str) -> yaml.ScalarNode:
         """Quote a string that kubectl would read as another type, such as `y` or `1e3`, and keep lines readable."""
         resolvers = _KubernetesLoader.yaml_implicit_resolvers.get(value[:1], ())
-        if re.search("[\x85\u2028\u2029]", value) or any(pattern.match(value) for _, pattern in resolvers):
+        has_invisible = re.search("[\x85\u2028\u2029]", value) or _PADDED.match(value) or _JOINED.match(value)
+        if has_invisible or any(pattern.match(value) for _, pattern in resolvers):
             return self.represent_scalar(_TAG + "str", value, '"')
         return self.represent_scalar(_TAG + "str", value, "|" if "\n" in value else None)
 

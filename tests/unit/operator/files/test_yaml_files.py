@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from agentscaler.files.text_files import read_lines
-from agentscaler.files.yaml_files import documents
+from agentscaler.files.yaml_files import documents, dumped
 from agentscaler.operator_settings import load
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.manifest import policy_of, read_manifest
@@ -167,3 +167,18 @@ def test_an_invisible_character_is_named(tmp_path: Path, clean: str, untidy: str
 @pytest.mark.parametrize("value", ["Prix\u00a0net", "Note:\u00a0none", "'\u00a0quoted'"])
 def test_a_no_break_space_in_a_text_stays(value: str) -> None:
     assert documents(f"a: {value}") == [{"a": value.strip("'")}]
+
+
+@pytest.mark.parametrize("value", ["Assistant\u00a0", "Question\u00a0:\u00a0quoi", "Question:\u00a0quoi"])
+def test_a_no_break_space_that_helm_has_unquoted_stays_and_is_written_with_quotes(value: str) -> None:
+    assert documents(f"- {value}", is_typed=False) == [[value]]
+    assert documents(dumped([value])) == [[value]]
+
+
+def test_a_commit_hash_that_would_overflow_a_float_stays_a_string() -> None:
+    assert documents("{a: 12e4567, b: 12e2}") == [{"a": "12e4567", "b": 1200}]
+
+
+def test_a_directory_is_refused_with_the_remedy(tmp_path: Path) -> None:
+    with pytest.raises(CliError, match=r"is a directory: .*helm template"):
+        read_manifest(tmp_path)
