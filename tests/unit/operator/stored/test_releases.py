@@ -10,6 +10,7 @@ from typing import Any
 import jsonschema
 import pytest
 
+from agentscaler import __version__
 from agentscaler.api import crd
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.api.spec import parse_spec
@@ -180,3 +181,8 @@ def test_the_commands_show_and_replay_the_stored_decision(release: str) -> None:
     assert "8 in flight, 9 queued" in shown or release == "0.1.0"  # Its records have the load only as signals.
     assert record["decision"]["reason"] in printed(history.wide_table(history.merged(body, (record,)), record["now"]))
     assert replay.replayed(record).record.decision.settings.replicas == record["decision"]["settings"]["replicas"]
+
+
+@each_release
+def test_a_replay_compares_only_the_outcome_of_another_release(release: str) -> None:
+    assert replay.replayed(sample(release, "record")).by_another_version == (release != __version__)
