@@ -2,7 +2,7 @@
 
 The *controller state* is what the operator remembers about a service from one decision to the next. Most of it is
 stored in the object's status. The *transient fields* are not, such as the load of the last minutes. Without them, the
-operator could remove pods that a recent burst has needed, or notice a rising load too late.
+operator could remove pods that a recent burst has needed.
 
 Prometheus still has the metrics of those minutes. `restore` replays them through `learn.build_context`, and keeps only
 the transient fields of the result. All other fields come from the stored state. The previous operator has already
@@ -52,8 +52,7 @@ def restore(
 
     # Like any long gap between two decisions, a restart delays a scale-in in two ways. The current replica count is
     # recorded as needed, so that the stabilization window keeps it. And without `known_since`, a scale-in waits for new
-    # metrics. A scale-out need not wait: `recalled_since` says for how long the replayed metrics have been complete, so
-    # that it can rely on the five-minute rates at once.
+    # metrics. `recalled_since` says for how long the replayed metrics have been complete.
     replica_history = (Sample(history[-1].evaluated_at, float(target.replicas)),) if history else ()
     return replace(
         with_transient_fields(stored, state),

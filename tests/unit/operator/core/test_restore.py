@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import replace
 
-from agentscaler.core.model.observation import Health, Observation
+from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import Behavior, ScalingRules
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
@@ -54,31 +54,26 @@ def test_replicas_found_at_startup_are_held_for_the_whole_window() -> None:
     assert loop.now - since >= HOLD_SECONDS - 15
 
 
-def sees_a_rise(seen_before: Callable[[float, float], Observation | None], *, blind_at_first: bool = False) -> bool:
-    """Return whether a rise is detected right after a restart. `seen_before` gets a time and its age in seconds."""
-
-    def needed(usual_rate: float) -> int:
-        loop = Loop(
-            target=replace(TARGET, replicas=8, ready_replicas=8), state=ControllerState(decided_at=START - 3600)
-        )
-        past = (seen_before(START - ago, ago) for ago in range(600, -1, -15))
-        restarted(loop, tuple(each for each in past if each is not None), None)
-        if blind_at_first:
-            loop.tick(blind())
-        return loop.tick(in_flight=80.0, request_rate_60=160.0, request_rate_300=usual_rate).needed or 0
-
-    return needed(100.0) > needed(160.0)
+def recalled_seconds(
+    seen_before: Callable[[float, float], Observation | None], *, blind_at_first: bool = False
+) -> float:
+    """Return for how long the load counts as known after a restart. `seen_before` gets a time and its age."""
+    loop = Loop(target=replace(TARGET, replicas=8, ready_replicas=8), state=ControllerState(decided_at=START - 3600))
+    past = (seen_before(START - ago, ago) for ago in range(600, -1, -15))
+    restarted(loop, tuple(each for each in past if each is not None), None)
+    if blind_at_first:
+        loop.tick(blind())
+    return START - (loop.tick().state.recalled_since or START)
 
 
-def test_rise_is_detected_after_a_restart_although_pods_were_added() -> None:
-    assert sees_a_rise(lambda at, ago: observe(at, pods_reporting=8.0 if ago < 60 else 2.0))
+def test_the_load_before_a_restart_is_recalled_although_pods_were_added() -> None:
+    assert recalled_seconds(lambda at, ago: observe(at, pods_reporting=8.0 if ago < 60 else 2.0)) >= 300
 
 
-def test_young_or_interrupted_rates_are_not_a_rise() -> None:
-    assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 120 else None)
-    assert not sees_a_rise(lambda at, ago: observe(at) if ago <= 90 else observe(at, request_rate_60=Health.EMPTY))
-    assert not sees_a_rise(lambda at, ago: Observation(at, {}) if 180 < ago < 220 else observe(at))
-    assert not sees_a_rise(lambda at, _: observe(at), blind_at_first=True)
+def test_the_load_is_recalled_only_since_its_last_gap() -> None:
+    assert recalled_seconds(lambda at, ago: observe(at) if ago <= 120 else None) <= 120
+    assert recalled_seconds(lambda at, ago: Observation(at, {}) if 180 < ago < 220 else observe(at)) <= 180
+    assert recalled_seconds(lambda at, _: observe(at), blind_at_first=True) == 0
 
 
 def test_applied_settings_take_precedence_over_status() -> None:
