@@ -157,14 +157,14 @@ def test_each_seed_of_an_exercise_has_other_agents() -> None:
     assert [cell.load for cell in cells] == [each.load for each in AGENTS if each.kind is Kind.POOL_429][:4]
 
 
-def test_an_ablation_gets_one_row_per_seed_from_random_agents(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_ablation_gets_one_row_per_random_agent(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(exercises, "agent", lambda _: small())
     exercise = exercises.random_agents(count=2, arm=Arm.TOLD)
     ablation = Ablation("lateness_ratio", {"estimators.slo.lateness.lateness_ratio": Returns(1.0)}, (exercise,))
     rows = mechanisms.run([ablation], [exercise], range(2), 1).rows
     alone = contest(small(), range(1)).figures(Arm.TOLD)
-    assert [row.p95_seconds for row in rows[exercise.name, PRODUCT]] == pytest.approx([alone.p95_seconds] * 2)
-    assert len(rows[exercise.name, "lateness_ratio"]) == 2
+    assert [row.p95_seconds for row in rows[exercise.name, PRODUCT]] == pytest.approx([alone.p95_seconds] * 4)
+    assert len(rows[exercise.name, "lateness_ratio"]) == 4
 
 
 def test_agents_with_visible_calls_and_long_runs_have_their_own_targets() -> None:

@@ -234,9 +234,10 @@ def test_new_service_reserves_memory_for_large_runs() -> None:
 FIXED = replace(WIDE, workers=WorkerPolicy(mode=Mode.OFF, initial=8))
 
 
-@pytest.mark.parametrize(("rate", "needed"), [(8.0, 15), (10.5, 15), (12.0, 16), (50.0, 18)])
-def test_significant_rise_in_load_is_extrapolated(rate: float, needed: int) -> None:
-    assert steady(Loop(FIXED), 70, 100.0, request_rate_60=rate, request_rate_300=10.0).needed == needed
+@pytest.mark.parametrize(("peer_links", "needed"), [(Health.EMPTY, 18), (14.0, 15)])
+def test_a_stated_pool_gets_a_reserve_only_without_a_shared_queue(peer_links: float | Health, needed: int) -> None:
+    policy = replace(WIDE, workers=WorkerPolicy(initial=8, max=8))
+    assert steady(Loop(policy), 70, 100.0, peer_links=peer_links).needed == needed
 
 
 def test_full_service_scales_out_with_an_empty_queue_metric() -> None:

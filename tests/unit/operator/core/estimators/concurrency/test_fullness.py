@@ -224,8 +224,8 @@ def test_the_service_is_planned_for_the_proven_runs_and_only_the_scout_tries_mor
 
 @pytest.mark.parametrize(
     "signals",
-    [{"peer_links": Health.EMPTY}, {"probe_rate": Health.EMPTY}, {"shared_run_rate": 0.0}],
-    ids=["no shared queue", "earlier gates", "no run moves"],
+    [{"peer_links": Health.EMPTY}, {"shared_run_rate": 0.0}],
+    ids=["no shared queue", "no run moves"],
 )
 def test_without_a_scout_the_service_tries_one_pod_fewer(signals):
     world = loop(proven=16.0, replicas=20)

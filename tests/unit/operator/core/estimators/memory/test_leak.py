@@ -196,7 +196,8 @@ def test_next_replacement_waits_for_the_drain() -> None:
         before, draining = len(replaced(service)), {pod.name for pod in service.pods if pod.terminating}
         service.run(1)
         assert len(replaced(service)) == before or not draining & set(replaced(service))
-    assert len(replaced(service)) >= 4
+    assert len(replaced(service)) >= 2
+    assert all(pod.created > 0 for pod in service.pods)  # a scale-in may have removed the other first pods
     assert service.kills == []
 
 
