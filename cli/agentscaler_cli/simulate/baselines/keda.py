@@ -27,7 +27,7 @@ def is_active(value: float, activation_threshold: float = 0.0) -> bool:
 
 
 def trigger_value(samples: Sequence[float]) -> float:
-    """Return the metric that KEDA derives from a query result. By default, no sample, NaN and infinity become 0.
+    """Return the metric that KEDA derives from a query result. No sample, NaN and infinity become 0.
 
     Raises:
         ValueError: there are several series.
