@@ -196,6 +196,11 @@ class DecisionContext:
         return not self.live.workers and self.amount(SignalName.WORKER_LIMIT) >= NO_LIMIT
 
     @property
+    def has_shared_queue(self) -> bool:
+        """Whether the gates share their queue. Only then do they export their connections to each other."""
+        return self.value(SignalName.PEER_LINKS) is not None
+
+    @property
     def pods_report_run_times(self) -> bool:
         """Whether the pods report how long runs took at each concurrency, so that their capacity can be measured."""
         return self.state.capacity.reports_run_times

@@ -46,8 +46,7 @@ that the scout's runs are slower if a trial exceeds the concurrency ceiling.
 
 def has_scout(ctx: DecisionContext) -> bool:
     """Return whether the gates of this service send runs to a scout."""
-    shares_queue = ctx.value(SignalName.PEER_LINKS) is not None
-    if not shares_queue or ctx.target.has_affinity:
+    if not ctx.has_shared_queue or ctx.target.has_affinity:
         return False
     # Gates pass no runs to each other in a service that may keep state in memory. With a single pod, there is no
     # other gate to pass runs to, so a rate of 0 says nothing.

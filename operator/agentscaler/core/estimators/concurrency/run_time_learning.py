@@ -26,7 +26,6 @@ from agentscaler.core.model.capacity import Capacity
 from agentscaler.core.model.cohort import DEFAULT_HORIZON_SECONDS, Cohort, Level
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.curve import Curve
-from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.values import replace
 
 
@@ -96,9 +95,8 @@ def _update_main_curve(ctx: DecisionContext, old: Capacity, cohort: Cohort) -> _
 
     # Gates with a shared queue test a higher concurrency by moving runs to one pod, the scout. They move only long
     # runs. The fullest pod then has the smallest share of quick runs, so a curve of all runs would show a slowdown that
-    # does not exist. Only such gates export the signal `PEER_LINKS`.
-    gates_share_queue = ctx.value(SignalName.PEER_LINKS) is not None
-    compared_runs = cohort.only_quick_runs() if cohort.quick and gates_share_queue else cohort
+    # does not exist.
+    compared_runs = cohort.only_quick_runs() if cohort.quick and ctx.has_shared_queue else cohort
     return _CurveUpdate(before, curve.update(before, compared_runs))
 
 

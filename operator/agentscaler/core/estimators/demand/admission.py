@@ -71,9 +71,7 @@ def _can_hold_back(ctx: DecisionContext) -> bool:
 
 def _queued_runs_can_move(ctx: DecisionContext) -> bool:
     """Return whether the gates share a queue that has room, and nothing ties a run to its pod."""
-    # Only gates that share their queue export their connections to each other.
-    has_shared_queue = ctx.value(SignalName.PEER_LINKS) is not None
-    if not has_shared_queue:
+    if not ctx.has_shared_queue:
         return False
     queue_lacks_room = ctx.policy.has_short_queue or ctx.value(SignalName.REJECTED_RATE)
     runs_are_tied_to_pod = ctx.policy.state_in_memory or ctx.target.has_affinity or ctx.value(SignalName.SESSIONS)
