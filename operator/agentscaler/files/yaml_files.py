@@ -38,7 +38,7 @@ def documents(text: str, budget: limits.Budget | None = None, *, is_typed: bool 
     Args:
         text: The documents.
         budget: What the rest of the file has used, if the text is a part of one.
-        is_typed: Whether a person has written the text, so that a no-break space beside a value is a mistake. Helm
+        is_typed: Whether the user has written the text, so that a no-break space beside a value is a mistake. Helm
             removes the quotes of such a value, so its output has to be read as kubectl reads it.
 
     Raises:
