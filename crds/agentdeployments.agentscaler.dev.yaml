@@ -1282,8 +1282,8 @@ spec:
                             maximum: 100
                             minimum: 1
                             type: integer
-                            description: 'Initial threshold, in percent. Effective default: in mode Auto, 50 or the nearest
-                              bound.'
+                            description: 'Initial threshold, in percent. Effective default: in mode Auto, 20 for a gate''s
+                              breaker and 80 for an agent''s own, or the nearest bound.'
                       waitDurationInOpenStateSeconds:
                         description: How long the agent's own breaker rejects calls before it allows trial calls. A gate sends
                           a trial call after a tenth of this time, and at least every 5 seconds. While the provider fails,
@@ -1314,7 +1314,8 @@ spec:
                             maximum: 3600
                             minimum: 1
                             type: integer
-                            description: 'Initial wait, in seconds. Effective default: in mode Auto, 30 or the nearest bound.'
+                            description: 'Initial wait, in seconds. Effective default: in mode Auto, 30 for a gate''s breaker
+                              and 5 for an agent''s own, or the nearest bound.'
               delivery:
                 description: How changed settings reach the pods.
                 type: object

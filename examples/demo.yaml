@@ -41,5 +41,5 @@ spec:
     workers: {min: 2, max: 24, initial: 12}
     cache: {min: 64Ki, max: 512Ki, initial: 64Ki, ttlSeconds: {min: 60, max: 3600, initial: 600}}
     circuitBreaker:
-      failureRateThresholdPercent: {min: 20, max: 80, initial: 50}
+      failureRateThresholdPercent: {min: 20, max: 80, initial: 50}   # above the default, so that it changes
       waitDurationInOpenStateSeconds: {min: 5, max: 60, initial: 10}

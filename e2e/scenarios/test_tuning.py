@@ -78,5 +78,5 @@ def test_a_repeated_job_gets_its_hits_and_waves_of_502_fail_no_run(cluster: Kind
         print(agentscaler(*history))
         assert service.faults() == {}
         assert min(counts["ok"], failed_calls) > 10 * WAVES
-        (only,) = summaries("circuitBreaker")
-        assert "provider calls have failed, so the breaker opens sooner" in only
+        assert summaries("circuitBreaker") == []
+        assert service.seen.written[-1].settings["circuitBreaker"]["failureRateThresholdPercent"] == 20

@@ -37,7 +37,11 @@ def with_cache(documents: list[dict[str, Any]]) -> None:
     )
     resources = {**spec["gate"]["resources"], "limits": {"memory": "160Mi"}}
     spec["gate"] |= {"providers": ["openai"], "cache": {}, "resources": resources}
-    spec["tuning"] = {**TUNING, "cache": {"min": CACHE_BYTES, "initial": CACHE_BYTES}}
+    spec["tuning"] = {
+        **TUNING,
+        "cache": {"min": CACHE_BYTES, "initial": CACHE_BYTES},
+        "circuitBreaker": {"failureRateThresholdPercent": {"initial": 50}},
+    }
 
 
 def cache_grows(service: Gated) -> None:

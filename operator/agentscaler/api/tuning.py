@@ -187,7 +187,8 @@ class ThresholdRange(Model):
     max: Annotated[int, Field(ge=1, le=100)] | None = None
     """Maximum threshold, in percent. Effective default: 80."""
     initial: Annotated[int, Field(ge=1, le=100)] | None = None
-    """Initial threshold, in percent. Effective default: in mode Auto, 50 or the nearest bound."""
+    """Initial threshold, in percent. Effective default: in mode Auto, 20 for a gate's breaker and 80 for an agent's
+    own, or the nearest bound."""
 
 
 class WaitRange(Model):
@@ -200,7 +201,8 @@ class WaitRange(Model):
     max: Annotated[int, Field(ge=1, le=3600)] | None = None
     """Maximum wait, in seconds. Effective default: 300."""
     initial: Annotated[int, Field(ge=1, le=3600)] | None = None
-    """Initial wait, in seconds. Effective default: in mode Auto, 30 or the nearest bound."""
+    """Initial wait, in seconds. Effective default: in mode Auto, 30 for a gate's breaker and 5 for an agent's own, or
+    the nearest bound."""
 
 
 class CircuitBreaker(Model):

@@ -4,15 +4,18 @@ A pod's circuit breaker *opens*, and stops calling the model provider, when the 
 threshold. This module tunes that threshold and the open time. The right direction depends on what an open breaker
 costs:
 
-- A gate's breaker holds calls and closes on the first success. It should open early while the provider is unreliable.
+- A gate's breaker holds calls and closes on the first success. It should open early.
 - An agent's own breaker fails every run while it is open. It should open late and try again soon.
+
+Neither choice costs anything while the provider is healthy (see benchmarks/tuning.md), so a breaker starts with it. The
+values change only if the user has stated other initial values, or ranges that go further.
 
 Invariant: a breaker has one of only two sets of values, the initial ones or those for a failing provider. The values do
 not follow the measured share of failed calls. That share is an average over the last minute, so it passes through every
 intermediate value after a wave of errors, and the breaker's settings would keep changing.
 
-Example: the threshold may be 20 to 80 %, and starts at 50 %. When calls fail, a gate's breaker gets 20 % and an agent's
-own gets 80 %. Both return to 50 % after the provider has been healthy for 15 minutes.
+Example: the threshold may be 20 to 80 %, and `initial` is 50 %. When calls fail, a gate's breaker gets 20 % and an
+agent's own gets 80 %. Both return to 50 % after the provider has been healthy for 15 minutes.
 """
 
 from __future__ import annotations
@@ -32,22 +35,20 @@ It outlasts the gaps between waves of errors.
 """
 MIN_CALLS = 10
 """The calls that a breaker must see before it can open. It is low, because an agent makes few calls per minute."""
-DEFAULT_THRESHOLD_PERCENT = 50
-"""The percentage of failed calls that opens the breaker, unless the user sets `initial`. resilience4j has the same."""
-DEFAULT_OPEN_SECONDS = 30
-"""The time, in seconds, for which the breaker stays open, unless the user sets `initial`.
-
-A longer time sends fewer calls to a failing provider, but notices its recovery later.
-"""
+GATE_START = (20, 30)
+"""The threshold in percent and the open time in seconds of a gate's breaker, unless the user sets `initial`."""
+AGENT_START = (80, 5)
+"""The same for an agent's own breaker."""
 
 
-def initial_breaker(policy: BreakerPolicy) -> Breaker:
+def _initial_breaker(policy: BreakerPolicy) -> Breaker:
     """Return the threshold and the open time for a healthy provider. A value without a range stays unset."""
     threshold = policy.failure_rate_threshold_percent
     open_seconds = policy.wait_duration_in_open_state_seconds
+    default_percent, default_seconds = GATE_START if policy.in_sidecar else AGENT_START
     return Breaker(
-        failure_rate_threshold_percent=threshold.start(DEFAULT_THRESHOLD_PERCENT) if threshold else None,
-        wait_duration_in_open_state_seconds=open_seconds.start(DEFAULT_OPEN_SECONDS) if open_seconds else None,
+        failure_rate_threshold_percent=threshold.start(default_percent) if threshold else None,
+        wait_duration_in_open_state_seconds=open_seconds.start(default_seconds) if open_seconds else None,
     )
 
 
@@ -58,7 +59,7 @@ def tune_breaker(ctx: DecisionContext, proposal: Proposal) -> Proposal:
         return proposal
     if not ctx.has_setting(SettingName.CIRCUIT_BREAKER):  # Nothing shows that these pods have a breaker.
         return proposal
-    initial = initial_breaker(policy)
+    initial = _initial_breaker(policy)
     breaker = _with_first_values(proposal.settings.breaker, initial)
     proposal = proposal.set("first", SettingName.CIRCUIT_BREAKER, breaker, Reason.INITIAL, "initial values")
     is_provider_failing = ctx.state.upstream_bad_since is not None

@@ -19,7 +19,6 @@ from agentscaler.core.model.policy import Mode, Policy, Range
 from agentscaler.core.model.settings import Breaker, Cache, SettingName
 from agentscaler.core.model.state import InitialValues
 from agentscaler.core.model.values import replace
-from agentscaler.core.sizing.breaker import initial_breaker
 from agentscaler.core.sizing.proposal import Proposal
 
 
@@ -69,7 +68,8 @@ def initial_values(ctx: DecisionContext) -> InitialValues | None:
     if ctx.is_paused or ctx.is_stopped:
         return ctx.state.initial
     cache = map_values(Cache(), ctx.policy.cache, lambda bounds, _: bounds.initial)
-    return InitialValues(cache, initial_breaker(ctx.policy.breaker))
+    breaker = map_values(Breaker(), ctx.policy.breaker, lambda bounds, _: bounds.initial)
+    return InitialValues(cache, breaker)
 
 
 def apply_edits(ctx: DecisionContext, proposal: Proposal) -> Proposal:

@@ -16,6 +16,8 @@ from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, TARGET, Loop, cache_b
 GATE = {"providers": ["openai"], "cache": {}}
 CONTAINER = {"name": "agent", "image": "agent", "ports": [{"name": "http", "containerPort": 8000}]}
 NO_HITS = {"cache_miss_rate": 2.0, "cache_hit_ratio": 0.0, "cache_eviction_rate": 2.0}
+BREAKERS = [(GATE, "20%, 30s, 1 trial"), (None, "80%, 5s, 1 trial")]
+HALFWAY = {"failureRateThresholdPercent": {"initial": 50}, "waitDurationInOpenStateSeconds": {"initial": 30}}
 
 
 def policy(gate=GATE, **tuning):
@@ -23,9 +25,22 @@ def policy(gate=GATE, **tuning):
     return policy_of({"spec": spec | ({"gate": gate} if gate else {})})
 
 
-@pytest.mark.parametrize(("gate", "tuned"), [(GATE, "20%, 30s, 1 trial"), (None, "80%, 5s, 1 trial")])
-def test_a_breaker_keeps_its_tuned_values_between_waves_and_is_reset_after_them(gate, tuned):
+@pytest.mark.parametrize(("gate", "tuned"), BREAKERS)
+def test_a_breaker_starts_with_the_values_for_a_failing_provider(gate, tuned):
     loop = Loop(policy(gate))
+    assert [str(loop.tick(upstream_5xx_rate=rate).settings.breaker) for rate in (0.0, 4.0)] == [tuned, tuned]
+
+
+def test_a_changed_default_is_no_edit_and_applies_once_the_provider_is_known_to_be_healthy():
+    earlier = Loop(policy(circuitBreaker=HALFWAY)).tick().state
+    loop = Loop(policy(), TARGET, earlier)
+    assert str(loop.tick(upstream_5xx_rate=0.0).settings.breaker) == "50%, 30s, 1 trial"
+    assert str(loop.ticks(17, seconds=60, upstream_5xx_rate=0.0).settings.breaker) == "20%, 30s, 1 trial"
+
+
+@pytest.mark.parametrize(("gate", "tuned"), BREAKERS)
+def test_a_breaker_keeps_its_tuned_values_between_waves_and_is_reset_after_them(gate, tuned):
+    loop = Loop(policy(gate, circuitBreaker=HALFWAY))
     loop.tick()
     for share in (0.25, 0.6, 1.0, 0.6, 0.3, 0.1, *[0.0] * 20) * 3:
         assert str(loop.tick(seconds=15, upstream_5xx_rate=4 * share).settings.breaker) == tuned
