@@ -1,1 +1,1 @@
-"""Cache and breaker tuning against fixed values."""
+"""The tuning of each setting against fixed values."""

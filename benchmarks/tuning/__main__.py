@@ -1,4 +1,4 @@
-"""Compare cache and breaker tuning with fixed values. Only a run without options replaces tuning.md."""
+"""Compare the tuning of each setting with fixed values. Only a run without options replaces tuning.md."""
 
 from __future__ import annotations
 
@@ -9,7 +9,8 @@ from pathlib import Path
 
 from harness.virtual_time import virtual_runner
 
-PARTS, SEEDS = ("held", "fallback", "rejecting", "gate-cache", "agent-cache"), 5
+PARTS = ("replicas", "workers", "agent-cache", "gate-cache", "held", "fallback", "rejecting")
+SEEDS = 5
 
 
 def main() -> None:
@@ -24,12 +25,13 @@ def main() -> None:
     with virtual_runner() as runner:
         from benchmarks.tuning import grid, report  # noqa: PLC0415 (modules bind the clock on import)
 
-        sections = [report.introduction(args.seeds)]
-        for part in args.part or PARTS:
-            sections.append(grid.section(part, runner, range(args.seeds)))
-            print(sections[-1], flush=True)
+        parts = []
+        for name in args.part or PARTS:
+            parts.append(grid.play(name, runner, range(args.seeds)))
+            print(report.section(parts[-1]), flush=True)
+    print(report.summary(parts))
     if args == parser.parse_args([]):
-        (Path(__file__).parents[1] / "tuning.md").write_text("\n".join(sections))
+        (Path(__file__).parents[1] / "tuning.md").write_text(report.page(parts, args.seeds))
 
 
 if __name__ == "__main__":

@@ -13,7 +13,7 @@ from prometheus_client import Counter
 from agentscaler_runtime.cache import Cache
 from agentscaler_runtime.metrics import Metrics
 from agentscaler_runtime.settings import CacheSettings
-from benchmarks.tuning.loop import INTERVAL_SECONDS, LIMIT_BYTES, Loop
+from benchmarks.tuning.loop import INTERVAL_SECONDS, Loop
 
 MIB: Final = 2**20
 WARM_UP_SECONDS, SECONDS = 1800, 5400
@@ -26,7 +26,7 @@ class Place(StrEnum):
     """Whose memory the cache uses."""
 
     GATE = "in the gate"
-    AGENT = "in the agent's memory"
+    AGENT = "in the agent"
 
 
 ENTRY_BYTES: Final = {Place.GATE: 80_000, Place.AGENT: 400_000}
@@ -41,31 +41,53 @@ def _job(keys: int) -> Callable[[int, random.Random], Iterable[int]]:
     return lambda now, _: range(now % 600 * keys // 60, min((now % 600 + INTERVAL_SECONDS) * keys // 60, keys))
 
 
-LOADS: Final[dict[str, Callable[[int, random.Random], Iterable[int]]]] = {
-    "Skewed": _skewed,
-    "The same 200 every 10 minutes": _job(200),
-    "The same 800 every 10 minutes": _job(800),
-    "Skewed, with new keys every 20 minutes": lambda now, chance: (now // 1200 * _KEYS + n for n in _skewed(0, chance)),
-    "No repeats": lambda now, _: range(now * _LOOKUPS, (now + 1) * _LOOKUPS),
-}
+def _drifting(now: int, chance: random.Random) -> Iterable[int]:
+    return (now // 1200 * _KEYS + key for key in _skewed(now, chance))
+
+
+def _unique(now: int, _: random.Random) -> Iterable[int]:
+    return range(now * _LOOKUPS, (now + 1) * _LOOKUPS)
+
+
+class Load(NamedTuple):
+    """The keys that a pod looks up in each interval, and its memory limit."""
+
+    name: str
+    keys: Callable[[int, random.Random], Iterable[int]]
+    limit_bytes: int = 1024 * MIB
+
+
+LOADS: Final = (
+    Load("Skewed", _skewed),
+    Load("The same 200 every 10 minutes", _job(200)),
+    Load("The same 800 every 10 minutes", _job(800)),
+    Load("Skewed, with new keys every 20 minutes", _drifting),
+    Load("No repeats", _unique),
+    Load("Skewed, in a pod of 512Mi", _skewed, 512 * MIB),
+    Load("Skewed, in a pod of 4Gi", _skewed, 4096 * MIB),
+)
 
 
 class Result(NamedTuple):
-    """The hits between the warm-up and the final burst, the runs of the burst without a worker, and the peak memory."""
+    """What one load has cost."""
 
-    hit_percent: float
+    killed_percent: float
+    """100 if the agent's memory has exceeded its limit, and otherwise 0."""
     queued_percent: float
-    memory_percent: float
+    """The runs of the final burst that had no worker."""
+    missed_percent: float
+    """The lookups without a hit, between the warm-up and the final burst."""
 
 
 def _count(counter: Counter) -> float:
     return next(iter(counter.collect())).samples[0].value
 
 
-def play(load: str, place: Place, fixed: tuple[int, int] | None, seed: int) -> Result:
+def play(load: Load, place: Place, fixed: tuple[int, int] | None, seed: int) -> Result:
     """Play a load with a fixed size in MiB and a fixed TTL, or else with tuning. Workers are always tuned."""
     tuning = {"mode": "Off", "initial": f"{fixed[0]}Mi", "ttlSeconds": {"initial": fixed[1]}} if fixed else {}
-    loop = Loop({"providers": ["openai"], "cache": {}} if place is Place.GATE else None, {"cache": tuning}, 300)
+    gate = {"providers": ["openai"], "cache": {}} if place is Place.GATE else None
+    loop = Loop(gate, {"cache": tuning}, 300, load.limit_bytes)
     chance, metrics, workers = random.Random(seed), Metrics(None, of_process=False), 8
     now = misses = queued = peak = 0
     cache, phase = Cache(CacheSettings(), metrics, clock=lambda: now), chance.randrange(0, 600, INTERVAL_SECONDS)
@@ -88,11 +110,11 @@ def play(load: str, place: Place, fixed: tuple[int, int] | None, seed: int) -> R
         )
         workers = settings.workers or workers
         cache.retune(CacheSettings(**vars(settings.cache)))
-        for key in LOADS[load](now + phase, chance):
+        for key in load.keys(now + phase, chance):
             if not (is_hit := cache.get(key) is not None):
                 cache.put(key, key, ENTRY_BYTES[place])
             lookups, misses = lookups + 1, misses + (not is_hit)
             if WARM_UP_SECONDS <= now < SECONDS:
                 hits.append(is_hit)
     queued_share = queued * INTERVAL_SECONDS / (BURST_RUNS * BURST_SECONDS)
-    return Result(100 * sum(hits) / len(hits), 100 * queued_share, 100 * peak / LIMIT_BYTES)
+    return Result(100 * (peak > load.limit_bytes), 100 * queued_share, 100 * hits.count(False) / len(hits))

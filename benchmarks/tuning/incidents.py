@@ -39,7 +39,7 @@ from benchmarks.gate.world import PATIENCE_SECONDS
 from benchmarks.tuning.loop import INTERVAL_SECONDS, Loop
 from harness.process import free_port
 
-RUNS_PER_SECOND, CALLS, CALL_SECONDS, WORKERS = 0.4, 3, 3.0, 64
+CALLS, CALL_SECONDS, WORKERS = 3, 3.0, 64
 CALM_SECONDS, DELIVERY_SECONDS = 30, 8
 _HOST: Final = "127.0.0.2"
 _COUNTERS: Final = {
@@ -58,11 +58,11 @@ _GAUGES: Final = {
 
 
 class Agent(StrEnum):
-    """What an open breaker does to the agent's calls."""
+    """Where the breaker is. While it is open, the first holds calls, and the others reject them."""
 
-    HELD = "the gate holds calls"
-    FALLBACK = "`neverHold`, with a fallback"
-    REJECTING = "the agent's own breaker rejects calls"
+    HELD = "in the gate"
+    FALLBACK = "in the gate, with `neverHold` and a fallback"
+    REJECTING = "in the agent"
 
 
 @dataclass(frozen=True)
@@ -75,6 +75,7 @@ class Incident:
     seconds: float
     waves: int = 1
     period_seconds: float = 0.0
+    runs_per_second: float = 0.4
 
     def lasts(self, second: float) -> bool:
         return any(0 <= second - CALM_SECONDS - n * self.period_seconds < self.seconds for n in range(self.waves))
@@ -96,6 +97,10 @@ INCIDENTS: Final = (
     Incident("Three waves of 502", 502, 1.0, 50, 3, 120),
     Incident("Three waves of 500", 500, 1.0, 50, 3, 120),
     Incident("All hang for 120 s", None, 1.0, 120),
+    # A low threshold should lose here. With few calls, two failures in a minute can open the breaker.
+    Incident("Healthy and busy: 4% get 500", 500, 0.04, 300),
+    Incident("Healthy and quiet: 4% get 500", 500, 0.04, 1500, runs_per_second=0.07),
+    Incident("Healthy and quiet: 4% hang", None, 0.04, 1500, runs_per_second=0.07),
 )
 
 
@@ -256,7 +261,7 @@ async def play(incident: Incident, agent: Agent, fixed: tuple[int, int] | None, 
             _start(stack, _operate(pod, agent))
         provider.began = time.monotonic() + chance.uniform(0, INTERVAL_SECONDS)
         async with asyncio.TaskGroup() as tasks:
-            while (at := at + chance.expovariate(RUNS_PER_SECOND)) < incident.load_seconds:
+            while (at := at + chance.expovariate(incident.runs_per_second)) < incident.load_seconds:
                 await asyncio.sleep(provider.began + at - time.monotonic())
                 tasks.create_task(send(str(runs := runs + 1)))
     return Result(100 * (1 - len(seconds) / runs), fmean(seconds), provider.failed_calls)

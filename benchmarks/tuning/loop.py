@@ -14,14 +14,16 @@ from agentscaler.core.model.target import Target
 from agentscaler_cli.common.manifest import policy_of
 
 INTERVAL_SECONDS: Final = 15
-LIMIT_BYTES: Final = 2**30
 _CONTAINER: Final = {"name": "agent", "image": "agent", "ports": [{"name": "http", "containerPort": 8000}]}
 
 
 class Loop:
     """Call `rates` and `decide` once in each interval."""
 
-    def __init__(self, gate: Mapping[str, Any] | None, tuning: Mapping[str, Any], window_seconds: int) -> None:
+    def __init__(
+        self, gate: Mapping[str, Any] | None, tuning: Mapping[str, Any], window_seconds: int, limit_bytes: int = 2**30
+    ) -> None:
+        self._target = Target(1, 1, memory_limit_bytes=limit_bytes)
         spec = {"template": {"spec": {"containers": [_CONTAINER]}}, "tuning": {"replicas": {"max": 1}, **tuning}}
         self._policy = policy_of({"spec": {**spec, **({"gate": gate} if gate else {})}})
         self._state, self._now, self._window_seconds = ControllerState(), 1.8e9, window_seconds
@@ -36,7 +38,6 @@ class Loop:
         """Return the settings for these signals."""
         now = self._now = self._now + INTERVAL_SECONDS
         signals = {SignalName(name): Signal(float(value), Health.FRESH, now) for name, value in values.items()}
-        target = Target(1, 1, memory_limit_bytes=LIMIT_BYTES)
-        decision = decide(self._policy, target, Observation(now, signals), self._state, now)
+        decision = decide(self._policy, self._target, Observation(now, signals), self._state, now)
         self._state = decision.state
         return decision.settings

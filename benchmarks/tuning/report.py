@@ -1,57 +1,69 @@
-"""The results as Markdown. The first cell of each row is that of tuning, and the others are those of fixed values."""
+"""The results as Markdown."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
-from typing import Final
+from collections import defaultdict
+from collections.abc import Sequence
 
-Cell = tuple[float, ...]
-Rows = Mapping[str, Sequence[Cell]]
-MAX_EXTRA_FAILED_POINTS, MIN_HIT_SHARE = 1.0, 0.9
-_OOM_PERCENT: Final = 100
+from agentscaler import __version__
+from benchmarks.tuning.outcomes import Case, Outcome, Part
+
+_COLUMNS = ["Without tuning", "Best fixed value in hindsight", "Tuned"]
 
 
-def introduction(seeds: int) -> str:
-    return f"""# Cache and breaker tuning against fixed values
+def page(parts: Sequence[Part], seeds: int) -> str:
+    """Format the whole report."""
+    introduction = f"""# The tuning of each setting against fixed values
 
-`python -m benchmarks.tuning` wrote this page with {seeds} seeds, on a virtual clock. The
-[manual](../docs/benchmarks/tuning.md) describes the method and discusses the results. A missed target is bold.
+`python -m benchmarks.tuning` wrote this page with version {__version__}. All results are simulated. Caches and breakers
+ran on {seeds} seeds. The [manual](../docs/benchmarks/tuning.md) describes the method and discusses the results.
 
-- **Breakers.** A cell has the failed runs, the mean duration of the others, and the calls that failed at the provider.
-  The target is at most {MAX_EXTRA_FAILED_POINTS:g} point more failed runs than with the row's best fixed value.
-- **Caches.** A cell has the hits after the first half hour, the queued runs of a final burst, and the agent's peak
-  memory as a share of its limit. The target is {MIN_HIT_SHARE} times the hits of the row's best fixed value without
-  an OOM kill.
+Lower figures are better. A tuned outcome is bold if the best fixed value beats it clearly in at least one figure.
 
-A fixed value is as good as tuning if it meets that target against tuning in every row.
+## Summary
 """
+    return "\n".join([introduction, summary(parts), *map(section, parts)])
 
 
-def breakers(title: str, fixed: Sequence[tuple[int, int]], rows: Rows) -> str:
-    """Format the incidents of one kind of breaker."""
-    names = [f"{percent}%, {seconds} s" for percent, seconds in fixed]
-    return _section(f"Breaker: {title}", names, rows, "{:.1f}%, {:.0f} s, {:.0f}", _fails_as_few)
+def summary(parts: Sequence[Part]) -> str:
+    """Format one row for each part, with the means over its loads."""
+    rows = []
+    for part in parts:
+        today, best, tuned = _cells(part, part.cases)
+        rows.append([part.title, f"{part.today}: {today}", best, tuned])
+    return _table(["Setting", *_COLUMNS], rows)
 
 
-def caches(title: str, fixed: Sequence[tuple[int, int]], rows: Rows) -> str:
-    """Format the loads of one kind of cache."""
-    names = [f"{mebibytes}Mi, {seconds} s" for mebibytes, seconds in fixed]
-    return _section(f"Cache: {title}", names, rows, "{:.1f}%, {:.0f}%, {:.0f}%", _hits_as_often)
+def section(part: Part) -> str:
+    """Format the loads of one part, and then each fixed value on all loads. Loads with the same name share a row."""
+    by_name: dict[str, list[Case]] = defaultdict(list)
+    for case in part.cases:
+        by_name[case.name].append(case)
+    rows = []
+    for name, cases in by_name.items():
+        today, best, tuned = _cells(part, cases)
+        if len(cases) == 1:
+            rows.append([name, today, f"{part.best(cases[0])}: {best}", tuned])
+        else:
+            rows.append([f"{name} ({len(cases)} agents)", today, best, tuned])
+    values = [[name, _format(part, part.mean(case.fixed[name] for case in part.cases))] for name in part.cases[0].fixed]
+    equals = part.as_good_as_tuning()
+    verdict = f"As good as tuning on every load: {'; '.join(equals) or 'no fixed value'}.\n"
+    tables = [_table(["Load", *_COLUMNS], rows), _table(["One value for all loads", "Mean outcome"], values)]
+    return "\n".join([f"## {part.title}\n", f"Without tuning, the value is {part.today}.\n", *tables, verdict])
 
 
-def _fails_as_few(own: Cell, other: Cell) -> bool:
-    return own[0] <= other[0] + MAX_EXTRA_FAILED_POINTS
+def _cells(part: Part, cases: Sequence[Case]) -> tuple[str, str, str]:
+    today = part.mean(case.fixed[part.today] for case in cases)
+    best = part.mean(case.fixed[part.best(case)] for case in cases)
+    tuned = part.mean(case.tuned for case in cases)
+    emphasis = "**" if part.is_worse(tuned, best) else ""
+    return _format(part, today), _format(part, best), f"{emphasis}{_format(part, tuned)}{emphasis}"
 
 
-def _hits_as_often(own: Cell, other: Cell) -> bool:
-    return own[2] < _OOM_PERCENT and (other[2] >= _OOM_PERCENT or own[0] >= MIN_HIT_SHARE * other[0])
+def _format(part: Part, outcome: Outcome) -> str:
+    return ", ".join(measure.template.format(figure) for measure, figure in zip(part.measures, outcome, strict=True))
 
 
-def _section(title: str, names: list[str], rows: Rows, template: str, matches: Callable[[Cell, Cell], bool]) -> str:
-    table = [["Case", "Tuned", *names], ["---"] * (len(names) + 2)]
-    for case, cells in rows.items():
-        tuned, *others = (template.format(*each) for each in cells)
-        table.append([case, tuned if all(matches(cells[0], each) for each in cells) else f"**{tuned}**", *others])
-    equals = [name for at, name in enumerate(names, 1) if all(matches(row[at], row[0]) for row in rows.values())]
-    verdict = f"**As good as tuning: {'; '.join(equals)}.**" if equals else "No fixed value is as good as tuning."
-    return "\n".join([f"## {title}", "", *(f"| {' | '.join(row)} |" for row in table), "", verdict, ""])
+def _table(header: list[str], rows: list[list[str]]) -> str:
+    return "".join(f"| {' | '.join(row)} |\n" for row in [header, ["---"] * len(header), *rows])
