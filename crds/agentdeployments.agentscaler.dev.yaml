@@ -63,7 +63,7 @@ spec:
     - name: Reason
       type: string
       jsonPath: .status.lastDecision.reason
-      description: Reason for the last change, or for a lasting hold.
+      description: Reason for the last change, or a lasting constraint.
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
@@ -413,8 +413,8 @@ spec:
                     type: array
                     description: 'Model providers whose calls go through the gate''s egress proxy. The proxy holds and retries
                       calls during an outage. Each entry is openai, anthropic, google, or the name of an environment variable
-                      of the agent container that holds another provider''s base URL, for example AZURE_OPENAI_ENDPOINT. Set
-                      the provider''s URL in the container''s env, for example in OPENAI_BASE_URL, even if it is the public
+                      of the agent container that contains another provider''s base URL, for example AZURE_OPENAI_ENDPOINT.
+                      Set the provider''s URL in the container''s env, for example in OPENAI_BASE_URL, even if it is the public
                       one. Otherwise the calls to that provider bypass the proxy, and the condition ProviderURLAssumed is
                       True. Behind a proxy, LangChain and OpenAI Agents omit the prompt cache key, which can raise costs.
                       Effective default: none.'
@@ -576,7 +576,7 @@ spec:
                 - none
                 - inMemory
                 type: string
-                description: 'Whether pods hold state that is lost when they terminate. With inMemory, the operator scales
+                description: 'Whether pods keep state that is lost when they terminate. With inMemory, the operator scales
                   in only when spec.replicas, a maximum or a schedule requires it. Effective default: none.'
               replaceLeakingPods:
                 type: boolean
@@ -1761,8 +1761,8 @@ spec:
                 description: The missed objectives, separated by commas. The ObjectivesMet condition has the details.
               lastDecision:
                 description: The most recent decision that changed a setting or a recommendation. After 2 minutes, a lasting
-                  hold such as Paused or NoRunsYet takes its place with the summary "no change". That is replaced when the
-                  hold has ended.
+                  constraint such as Paused or NoRunsYet takes its place with the summary "no change". That is replaced when
+                  the constraint ends.
                 required:
                 - at
                 - reason

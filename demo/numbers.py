@@ -16,7 +16,7 @@ from demo.observed import Json, Observations, SettingsWrite
 from demo.plan import CEILING_RANGE, POOL_SIZE, RUN_SECONDS, Event, Goal
 
 VISIBLE_FAILED_CALLS = 10
-"""The failed calls from which the metrics show the outage. Four held runs make that many within three seconds."""
+"""The failed calls from which the metrics show the outage. Four waiting runs make that many within three seconds."""
 
 
 @dataclass(frozen=True)

@@ -32,7 +32,7 @@ spec:
   # is applied as is, and `kubectl scale` or another autoscaler can set it. 0 scales the service to zero.
   replicas: 2
 
-  statefulness: none        # inMemory: pods hold state, so the operator does not scale in on its own
+  statefulness: none        # inMemory: pods keep state, so the operator does not scale in on its own
   replaceLeakingPods: true  # replace a pod whose memory grows with its age, before it is OOMKilled
   disruptionProtection:                       # keep node autoscalers from evicting pods with long runs
     maxSeconds: 3600

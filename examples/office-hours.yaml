@@ -19,14 +19,14 @@ spec:
           resources:
             requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 1Gi}
-  # statefulness: inMemory       # set this if pods hold state; the operator then does not scale in on its own
+  # statefulness: inMemory       # set this if pods keep state; the operator then does not scale in on its own
   tuning:
     replicas:
       min: 1
       max: 20
       schedules:
         - {name: office, days: [Mon, Tue, Wed, Thu, Fri], start: "08:30", end: "18:00", timeZone: Europe/Berlin, min: 6}
-        # A min of 0 scales to zero after ten minutes without a run. There is no activator that holds requests until a
+        # A min of 0 scales to zero after ten minutes without a run. There is no activator that parks requests until a
         # pod starts, so use it only if work waits in a queue. A max of 0 would stop the service.
         - {name: night, start: "22:00", end: "06:00", timeZone: Europe/Berlin, min: 0, max: 10}
       # The queue length, read with a PromQL template from the Helm value prometheus.<name>.demandTemplates:

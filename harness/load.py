@@ -37,13 +37,13 @@ class LoadHandle(ABC):
         """Change the body of future requests.
 
         Args:
-            memory_factor: Multiple of the usual memory that each run holds. None leaves it to the agent.
+            memory_factor: Multiple of the usual memory that each run uses. None leaves it to the agent.
             keys: Size of the key space (Zipf distribution). 0 leaves the key to the agent.
         """
         self._put({"memory_factor": memory_factor, "keys": keys})
 
     def set_pool_size(self, connections: int) -> None:
-        """Make each run hold a connection from a pool of this size in its pod. 0 removes the pool."""
+        """Make each run use a connection from a pool of this size in its pod. 0 removes the pool."""
         self._put({"pool_size": connections})
 
     def stats(

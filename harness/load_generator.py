@@ -43,7 +43,7 @@ class Body:
 
     memory_factor: float | None = None
     keys: int = 0  # size of the key space (Zipf, exponent 1); 0 leaves the key to the agent
-    pool_size: int = 0  # each run holds a connection from a pool of this size in its pod; 0: no pool
+    pool_size: int = 0  # each run uses a connection from a pool of this size in its pod; 0: no pool
 
     def __post_init__(self) -> None:
         if not 0 <= self.keys <= MAX_KEYS:

@@ -16,7 +16,7 @@ class RunRequest(NamedTuple):
     key: str | None
     """Cache key. If it is None, the agent draws one."""
     memory_factor: float
-    """Multiple of the usual memory that the run holds."""
+    """Multiple of the usual memory that the run uses."""
     pool_size: int
     """Size of the connection pool from which the run needs a connection, or 0 for no pool."""
 

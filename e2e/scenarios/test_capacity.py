@@ -35,7 +35,7 @@ SCRAPE_SECONDS = 15
 SETTLE_SECONDS, TOTAL_SECONDS = 600.0, 1200.0
 ROW_SECONDS = 30.0
 MAX_MEAN_REPLICAS = 8
-"""Holding the default maximum of 10 replicas would avoid timeouts too, without measuring anything."""
+"""Keeping the default maximum of 10 replicas would avoid timeouts too, without measuring anything."""
 
 
 @dataclass(frozen=True)

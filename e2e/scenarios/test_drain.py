@@ -125,7 +125,7 @@ def test_a_drain_during_sleep_moves_the_standby_and_refuses_no_request(installed
     assert Client(cluster, namespace, "run", 1).failures() == {}
 
 
-def test_a_drain_during_a_wake_loses_no_held_run(installed: KindCluster, namespace: str) -> None:
+def test_a_drain_during_a_wake_loses_no_parked_run(installed: KindCluster, namespace: str) -> None:
     cluster = installed
     asleep_on_the_worker(cluster, namespace, startup_seconds=20)
     runs = Client(cluster, namespace, "run")

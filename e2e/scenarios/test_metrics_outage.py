@@ -1,4 +1,4 @@
-"""The operator holds capacity while the agents' series are missing, and then while Prometheus is down."""
+"""The operator keeps capacity while the agents' series are missing, and then while Prometheus is down."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def passed(since: float, seconds: float) -> bool:
 
 
 @slow_side_by_side
-def test_capacity_is_held_while_series_or_prometheus_are_unavailable(cluster: KindCluster, namespace: str) -> None:
+def test_capacity_is_kept_while_series_or_prometheus_are_unavailable(cluster: KindCluster, namespace: str) -> None:
     name = "blind"
     objectives = {"queueWait": {"quantile": "0.95", "targetMilliseconds": 3000}}
     template = workload.agent_pod(arguments=("--seed=13",))

@@ -35,7 +35,7 @@ FIRST_TICK_SECONDS = LEASE_SECONDS + 7.0
 ASLEEP_SECONDS = 1.5 * LEASE_SECONDS
 WATCH_SECONDS = 8.0  # several ticks
 CALM_SECONDS = 600.0
-"""After the operator starts, it does not scale in for a full window, and it holds workers even longer."""
+"""After the operator starts, it does not scale in for a full window, and it keeps workers even longer."""
 KILLS = 10
 MAX_GAP_SECONDS = 9.0
 """Twice the operator's startup time, so that some are killed before their first pass."""

@@ -73,7 +73,7 @@ def test_stateful_set_shrinks_after_the_run_of_its_highest_ordinal(cluster: Kind
         run = thread.submit(requests.post, f"{url}/run", json={}, timeout=2 * RUN_SECONDS)
         assert wait(marked, "a protected pod") == ["web-1"]
         change(cluster, namespace, "web", {"tuning": {"replicas": {"min": 1}}})
-        wait(lambda: condition(cluster, namespace, "web", "AbleToScale").get("reason") == "Draining", "the hold")
+        wait(lambda: condition(cluster, namespace, "web", "AbleToScale").get("reason") == "Draining", "the constraint")
         explained = agentscaler("explain", "web", f"--namespace={namespace}", f"--kubeconfig={cluster.kubeconfig}")
         print(explained)
         assert "busy-ordinal" in explained

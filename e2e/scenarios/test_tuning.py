@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 NAME = "openai-node"
 KEYS, CACHE_BYTES = 12, 16_384
-"""The initial cache holds about five embeddings, so the job evicts each one before it needs it again."""
+"""The initial cache stores about five embeddings, so the job evicts each one before it needs it again."""
 WAVES, WAVE_SECONDS, GAP_SECONDS = 3, 50, 70
 
 

@@ -27,7 +27,7 @@ CLOSED, OPEN = 0, 2
 CALM = 1.0
 """Runs per second that give each pod enough calls to detect an outage."""
 KEYS, CACHE_BYTES = 30, 16_384
-"""The initial cache holds about five embeddings, so it both hits and evicts."""
+"""The initial cache stores about five embeddings, so it both hits and evicts."""
 
 
 def with_cache(documents: list[dict[str, Any]]) -> None:

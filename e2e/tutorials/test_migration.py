@@ -32,7 +32,7 @@ NEEDED_PODS = 3
 """Its clients keep about 10 runs open, and a pod works on 4."""
 OTHER_PODS = 3
 """The pods of each other service. Its HPA, and therefore its AgentDeployment, would allow 1."""
-HOLD_SECONDS = 200
+WATCH_SECONDS = 200
 """The time from the switch to the release. It is longer than the operator's stabilization window."""
 TIMEOUT_SECONDS = 45
 """The other services' clients give up after this time. Only then does a lost job count as failed."""
@@ -113,7 +113,7 @@ def test_trial_switch_release_and_way_back_fail_no_run(reader: Reader, tmp_path:
         assert pods(reader) == first_pods
         follow(reader, steps[switch + 1 : release])
         assert autoscalers(reader) == set()
-        time.sleep(HOLD_SECONDS)
+        time.sleep(WATCH_SECONDS)
         reader.type("kubectl get agd")
         faults += lost_pods(first_pods, pods(reader))
         reader.type(f"kubectl wait agd/{SUPPORT} --for=condition=ScalingActive --timeout=1m")

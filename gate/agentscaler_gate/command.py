@@ -1,7 +1,7 @@
 """The command `agentscaler gate`: turns its flags and environment variables into options, and starts the gate.
 
 The command has three modes. It normally runs the sidecar. With `--standby`, it runs a gate without an agent, which
-holds the requests of a service that has been scaled to zero. With `--drain`, it asks a running gate to drain, and
+parks the requests of a service that has been scaled to zero. With `--drain`, it asks a running gate to drain, and
 exits.
 
 Imports delay the start of every pod. Each mode therefore imports only the modules that it needs, inside its functions.
@@ -33,7 +33,7 @@ from agentscaler_gate.defaults import (
     RUN_METHODS,
     RUN_PATHS,
     SERVICE_VARIABLE,
-    STANDBY_HOLD_SECONDS,
+    STANDBY_PARK_SECONDS,
     TERMINATION_LOG,
     UID_VARIABLE,
 )
@@ -112,7 +112,7 @@ def _run_sidecar(parsed: Namespace, listen: Address | None, admin: Address) -> N
 
 
 def _run_standby(parsed: Namespace, listen: Address, admin: Address) -> None:
-    """Run the standby, which holds requests while the service has no pods."""
+    """Run the standby, which parks requests while the service has no pods."""
     with _quick_imports():
         import asyncio  # noqa: PLC0415
 
@@ -127,7 +127,7 @@ def _run_standby(parsed: Namespace, listen: Address, admin: Address) -> None:
         _runs(parsed),
         QuietRequests(parsed.ignore_path or (), parsed.probe_path or ()),
         QUEUE_SIZE if parsed.queue_size is None else parsed.queue_size,
-        STANDBY_HOLD_SECONDS if parsed.max_hold_seconds is None else parsed.max_hold_seconds,
+        STANDBY_PARK_SECONDS if parsed.max_hold_seconds is None else parsed.max_hold_seconds,
         parsed.drain_seconds,
         _memory_limit_bytes(parsed),
         pods=_address(PODS_VARIABLE, pods_address) if pods_address else None,

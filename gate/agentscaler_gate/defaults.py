@@ -27,7 +27,7 @@ RUN_METHODS: Final = ("POST",)
 """The methods of the requests that count as runs."""
 RUN_PATHS: Final = ("/*",)
 """The patterns of their paths."""
-STANDBY_HOLD_SECONDS: Final = 120
+STANDBY_PARK_SECONDS: Final = 120
 """How long a standby keeps a request waiting for the first pod."""
 TERMINATION_LOG: Final = "/dev/termination-log"
 """The kubelet's file for a container's last message.

@@ -11,7 +11,7 @@ overtake any other client, however many runs that client has in flight.
 1. A free worker goes to the oldest run outside a batch, or else to the batch with the fewest runs in flight. A batch
    without a run in flight competes by age, as if it were no batch.
 2. While several clients use the pod, a client with a batch does not get the last worker, which is then *spare*. Order
-   alone would not be enough: if the batch held all workers, another client would still wait for a long run to end.
+   alone would not be enough: if the batch used all workers, another client would still wait for a long run to end.
 3. A full queue rejects the newest run of the largest batch.
 
 Runs that name no client are *anonymous*, and have the empty string as their client. They may come from many clients, so
@@ -35,7 +35,7 @@ from typing import Final
 from prometheus_client import CollectorRegistry, Gauge
 
 from agentscaler_runtime.limiter import WorkerLimiter
-from agentscaler_runtime.run_queue import RunQueue, Waiter, first_movable, first_unheld
+from agentscaler_runtime.run_queue import RunQueue, Waiter, first_movable, first_startable
 
 SPARE_SECONDS: Final = 60.0
 """How long the last worker stays spare after a second client was last seen.
@@ -59,7 +59,7 @@ REMOTE_BATCH_SECONDS: Final = 5.0
 That gate repeats the report whenever it offers one of the client's runs to this pod.
 """
 STARVING_SECONDS: Final = 60.0
-"""A batch that has got no worker for this long competes by age, unless it holds most of the busy workers.
+"""A batch that has got no worker for this long competes by age, unless it uses most of the busy workers.
 
 A batch with a run in flight ranks behind all other clients. If that run is long and other clients keep arriving, the
 rest of the batch would otherwise wait until the run ends.
@@ -86,7 +86,7 @@ class _Client:
     def may_begin_batch(self, now: float) -> bool:
         """Return whether it has just started so many runs that more of the same burst are probably on their way."""
         has_started_several = self.running + 1 >= BATCH_RUNS  # including the run that asks for a worker now
-        # The time also counts from its oldest waiting run. That run is thus held back for `ONSET_SECONDS` at most.
+        # The time also counts from its oldest waiting run. That run is thus passed over for `ONSET_SECONDS` at most.
         waits_since = next((waiter.arrived_at for waiter in self.waiters), now)
         return has_started_several and now < min(self.started_at, waits_since) + ONSET_SECONDS
 
@@ -176,11 +176,11 @@ class FairQueue(RunQueue):
         self._latest_client_seen_at = self._clock()
         return not (is_last and self._must_leave_spare(client))
 
-    def next(self, holds: Callable[[str], bool], *, is_last: bool) -> Waiter | None:
+    def next(self, must_wait: Callable[[str], bool], *, is_last: bool) -> Waiter | None:
         """Return the run that gets a free worker, or None if the worker stays idle.
 
         Args:
-            holds: Returns whether the runs for a path must stay queued, for example during a model provider's outage.
+            must_wait: Returns whether the runs for a path must stay queued, for example during a provider's outage.
             is_last: Whether this is the only free worker.
         """
         if not self._waiters:
@@ -188,7 +188,7 @@ class FairQueue(RunQueue):
         candidates = [
             candidate
             for entry in self._clients.values()
-            if (candidate := first_unheld(entry.waiters, holds)) is not None
+            if (candidate := first_startable(entry.waiters, must_wait)) is not None
         ]
         # The last worker stays idle if every waiting client has to leave it spare.
         if is_last and all(self._must_leave_spare(candidate.admission.client) for candidate in candidates):
@@ -281,6 +281,6 @@ class FairQueue(RunQueue):
         """Return whether a run's client has long been passed over, as `STARVING_SECONDS` describes."""
         entry = self._clients[waiter.admission.client]
         running_of_others = self._running_total - entry.running
-        holds_most_workers = entry.running > running_of_others + 1  # even if the free worker went to another client
+        uses_most_workers = entry.running > running_of_others + 1  # even if the free worker went to another client
         unserved_since = max(entry.started_at, waiter.arrived_at)
-        return not holds_most_workers and self._clock() >= unserved_since + STARVING_SECONDS
+        return not uses_most_workers and self._clock() >= unserved_since + STARVING_SECONDS

@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any, Final
 
-from agentscaler_gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE, STANDBY_HOLD_SECONDS, WORKERS
+from agentscaler_gate.defaults import DRAIN_SECONDS, LARGEST_QUEUE, QUEUE_SIZE, STANDBY_PARK_SECONDS, WORKERS
 
 _MAX_SECONDS: Final = 86_400
 """The largest value of a timeout or a maximum wait, which is one day."""
@@ -196,7 +196,7 @@ def _add_egress_flags(parser: ArgumentParser) -> None:
         "--max-hold-seconds",
         "SECONDS",
         "Maximum time for which a provider call is held and retried. Default: half of the client's timeout, or 60 if "
-        f"the client states none. With --standby, it applies to requests and defaults to {STANDBY_HOLD_SECONDS}.",
+        f"the client states none. With --standby, it applies to requests and defaults to {STANDBY_PARK_SECONDS}.",
         type=float,
     )
     section.option(
@@ -264,7 +264,7 @@ def _add_sleep_flags(parser: ArgumentParser) -> None:
     section.option(
         "--standby",
         "FILE",
-        "Run without an agent: hold up to --queue-size requests, and forward them to the pods that the file lists. The "
+        "Run without an agent: park up to --queue-size requests, and forward them to the pods that the file lists. The "
         "operator starts such a gate while a service sleeps.",
         type=Path,
     )

@@ -2,7 +2,7 @@
 
 A *long poll* is a request that the gate answers only when something has happened. The kubelet sends one to wait for the
 end of a drain. The operator sends one to learn that a service without pods has a request. But any client that reaches
-the pod can send them too, and each holds memory while it waits.
+the pod can send them too, and each uses memory while it waits.
 
 Example: one address can have 8 requests waiting, and its ninth gets status 429. Once 32 are waiting in total, only an
 address without a waiting request gets another, so the kubelet and the operator still get theirs.

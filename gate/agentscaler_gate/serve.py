@@ -36,7 +36,7 @@ from agentscaler_gate.inbound.proxy import InboundProxy
 from agentscaler_gate.listener_limits import ADMIN, EGRESS, INBOUND, enforced_budgets
 from agentscaler_gate.peers.journal import Journal
 from agentscaler_gate.peers.sessions import IDLE_SECONDS, Sessions
-from agentscaler_gate.provider_wait.holding import RUN_WAIT_SECONDS, ProviderWait
+from agentscaler_gate.provider_wait.start_rules import RUN_WAIT_SECONDS, ProviderWait
 from agentscaler_gate.throttling import Throttling
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.transport.agent import Agent
@@ -239,7 +239,7 @@ class _Gate:
         return Inbound(agent, Entrance(listener, group.leave), introduced=lambda: group.discovery.introduced), group
 
     def _watch_nested_runs(self) -> NestedRuns:
-        """Start to look for runs that hold all workers while they wait for runs that they have sent themselves."""
+        """Start to look for runs that use all workers while they wait for runs that they have sent themselves."""
         options = self.options
         egress_port = None if options.egress_listen is None else options.egress_listen.port
         nested = NestedRuns(self.runtime, lambda: asyncio.to_thread(outgoing, options.agent.port, egress_port))

@@ -1,7 +1,7 @@
 """The messages between the operator, a standby and the gates. Pure.
 
 The *standby* is a gate without an agent. It receives the requests of a service that has been scaled to zero, and
-*holds* them (keeps them waiting) until a pod is ready. The operator polls the standby's `Report` to learn that a pod is
+*parks* them (keeps them waiting) until a pod is ready. The operator polls the standby's `Report` to learn that a pod is
 needed. It then starts pods, and gives their addresses to the standby as `Backends`.
 
 Invariant: a standby learns where to send requests only from an annotation of its own pod, which the kubelet writes to a
@@ -50,7 +50,7 @@ class Backends:
     workers: int | None = None
     """The most runs that the standby may send to one pod at a time, or None for no limit.
 
-    The operator sets it while further pods are starting, so that the first ready pod does not get all held runs.
+    The operator sets it while further pods are starting, so that the first ready pod does not get all parked runs.
     """
     has_failed: bool = False
     """Whether the first pod fails to start. `Report.backends` omits it, as the standbys of 0.7.0 do."""
@@ -82,10 +82,10 @@ class Report:
     request: str = ""
     """A description of the first request that found no pod. It asks the operator to start one.
 
-    It is empty again once a pod is ready and no request is held.
+    It is empty again once a pod is ready and no request is parked.
     """
     runs: int = 0
-    """The number of held runs."""
+    """The number of parked runs."""
     is_cut_off: bool = False
     """Whether the standby cannot reach any of the ready pods, for example because of a NetworkPolicy."""
     backends: str = ""

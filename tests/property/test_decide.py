@@ -155,8 +155,8 @@ def test_base_and_workers_and_cache_fit_the_objective(
     """Exceptions: both are at their minimum, or no run fits, `initial` is unset and the pod stays below its limit."""
     limit = 1024 * MEBIBYTE
     policy = replace(policy, objectives=replace(policy.objectives, memory_ratio=0.8))
-    budget, held = 0.8 * limit, base + 2 * per_run
-    assume(held <= budget)  # above the objective, memory pressure is relieved in steps
+    budget, used = 0.8 * limit, base + 2 * per_run
+    assume(used <= budget)  # above the objective, memory pressure is relieved in steps
     pods = max(work[0] / 2, 1.0)
     seen = observe(
         START,
@@ -166,7 +166,7 @@ def test_base_and_workers_and_cache_fit_the_objective(
         worker_limit=own_workers,
         pods_reporting=pods,
         memory_mean_bytes=base + work[0] / pods * per_run,  # this sample is on the line too
-        memory_max_bytes=held,
+        memory_max_bytes=used,
         cache_bytes=0.0,
     )
     memory = ControllerState(

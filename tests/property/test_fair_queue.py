@@ -85,7 +85,7 @@ def test_a_burst_gets_the_last_worker_only_if_no_batch_follows(sent, running):
     play(scenario())
 
 
-def test_a_batch_that_holds_most_workers_does_not_count_as_starving():
+def test_a_batch_that_uses_most_workers_does_not_count_as_starving():
     async def scenario() -> None:
         pod = Pod(4, fair=True)
         _ = await batch(pod, "batch", 1, 100), await batch(pod, "batch", 9, 600)
@@ -215,7 +215,7 @@ def test_a_flood_without_the_header_leaves_room_for_a_user():
 def test_a_rate_limit_rejects_a_batch_sooner_than_other_clients():
     async def scenario() -> None:
         pod = Pod(1, fair=True)
-        pod.limiter.holds = lambda _: True
+        pod.limiter.must_wait = lambda _: True
         (user,), heavy = await batch(pod, "user", 1, 1), await batch(pod, "batch", 9, 1)
         pod.limiter.refuse_waiting(RejectReason.RATE_LIMIT, 1, arrived_until=now(), light_until=-1)
         assert not any(await asyncio.gather(*heavy))

@@ -181,7 +181,7 @@ def test_a_stop_passes_a_flood_of_another_quick_kind():
 def test_a_quick_request_passes_runs_that_wait_for_a_provider():
     async def scenario():
         pod = Pod(8)
-        pod.limiter.holds = lambda _: True
+        pod.limiter.must_wait = lambda _: True
         await pod.fill(3)
         assert await pod.send("login", 0.01) == 0
         assert (pod.most, pod.metric("queue_depth")) == (1, 3)

@@ -75,7 +75,7 @@ def _helm_steps(draft: Draft, source: Body, release: str) -> list[str]:
     )
     upgrades = (
         "Then pass `--post-renderer agentscaler --post-renderer-args inject --post-renderer-args "
-        "--agent-deployment=FILE` to every `helm upgrade`. FILE must hold all AgentDeployments of the release, or the "
+        "--agent-deployment=FILE` to every `helm upgrade`. FILE must have all AgentDeployments of the release, or the "
         "upgrade resets the others' workloads. Helm 4 first needs the plugin in helm-plugin/. See "
         "docs/how-to/migrate-from-hpa-or-keda.md."
     )

@@ -28,7 +28,7 @@ Until = Annotated[
 ]
 PrometheusUrl = Annotated[
     str | None,
-    typer.Option(metavar="URL", help="Prometheus server that holds the history, such as http://localhost:9090."),
+    typer.Option(metavar="URL", help="Prometheus server that stores the history, such as http://localhost:9090."),
 ]
 ConfigFile = Annotated[
     Path | None,

@@ -7,5 +7,5 @@ Read the modules in this order:
 - `objectives` says whether the clients' latency and errors missed the objectives in such a period.
 - `manifests` finds a manifest that sets `replicas`.
 - `readiness` lists what is missing before a switch.
-- `result` holds all of these.
+- `result` contains all of these.
 """

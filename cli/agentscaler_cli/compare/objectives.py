@@ -1,6 +1,6 @@
 """Did the latency and the errors of a period miss their objectives?
 
-A histogram shows only the bucket that holds a quantile. If the objective lies inside that bucket, the answer is
+A histogram shows only the bucket that contains a quantile. If the objective lies inside that bucket, the answer is
 unknown.
 
 Example: the buckets end at 10 s and 60 s, and the interpolated p95 is 25 s. An objective of 60 s is met, one of 10 s is

@@ -112,7 +112,7 @@ def record_of(scrapes: Iterable[Scrape], start: float, end: float, step_seconds:
     stretches: list[Stretch] = []
     unknown_load_seconds = 0.0
     recorded_until = None
-    for since, until, finding in _held(scrapes, start, end, step_seconds):
+    for since, until, finding in _with_periods(scrapes, start, end, step_seconds):
         recorded_until = until
         if finding.recommended is None:
             unknown_load_seconds += until - since
@@ -125,7 +125,7 @@ def record_of(scrapes: Iterable[Scrape], start: float, end: float, step_seconds:
     return Record(start, end, tuple(stretches), unknown_load_seconds, recorded_until)
 
 
-def _held(
+def _with_periods(
     scrapes: Iterable[Scrape], start: float, end: float, step_seconds: float
 ) -> Iterator[tuple[float, float, Finding]]:
     """Yield each finding with the part of the period for which it holds: until the next scrape, unless that is late."""

@@ -177,7 +177,7 @@ def _change(name: str, before: Any, after: Any) -> Any:
         return [{"name": each["name"], **_changes(known.get(each["name"], {}), each)} for each in changed]
     if isinstance(before, dict) and isinstance(after, dict):
         return _changes(before, after)
-    # Kubernetes merges only lists of objects. A list of strings is replaced anyway, and cannot hold the directive.
+    # Kubernetes merges only lists of objects. A list of strings is replaced anyway, and cannot contain the directive.
     if isinstance(before, list) and isinstance(after, list) and all(isinstance(each, dict) for each in before):
         return [{"$patch": "replace"}, *after]
     return after

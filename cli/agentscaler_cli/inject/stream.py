@@ -72,7 +72,7 @@ class Stream:
         for part in split(text):
             kind = single_kind(part)
             # A copy through JSON shares nothing, so an edit does not spread along YAML aliases.
-            as_json = _as_json(part, line, self._budget) if _may_hold(part, kind, kinds) else "[]"
+            as_json = _as_json(part, line, self._budget) if _may_contain(part, kind, kinds) else "[]"
             self._documents.append(_Document(part, line, kind, json.loads(as_json), json.loads(as_json)))
             line += part.count("\n")
 
@@ -86,7 +86,7 @@ class Stream:
         for each in self._documents:
             if each.original:
                 values += each.original
-            elif _may_hold(each.text, each.kind, kinds):
+            elif _may_contain(each.text, each.kind, kinds):
                 with suppress(InjectError):
                     values += json.loads(_as_json(each.text, each.lines_before, self._budget))
         return [each for each in objects_in(values) if each["kind"] in kinds]
@@ -124,8 +124,8 @@ class Stream:
         return [each for each in objects_in(values) if each["kind"] in self._kinds]
 
 
-def _may_hold(text: str, kind: str | None, kinds: Collection[str]) -> bool:
-    """Return whether a document can hold an object of these kinds. A CRD that only defines one of them cannot."""
+def _may_contain(text: str, kind: str | None, kinds: Collection[str]) -> bool:
+    """Return whether a document can contain an object of these kinds. A CRD that only defines one of them cannot."""
     if kind is not None:
         return kind in kinds
     return re.search(rf"kind[\"']?\s*:\s*[\"']?(?:{'|'.join(kinds)})(?:List)?\b", text) is not None

@@ -192,7 +192,7 @@ async def test_websocket_is_a_run_only_on_a_listed_path(path: str, runs: int) ->
             assert f'agent_requests_total{{status="success"}} {runs}.0' in await response.text()
 
 
-async def test_a_websocket_holds_a_worker_only_while_it_is_active() -> None:
+async def test_a_websocket_uses_a_worker_only_while_it_is_active() -> None:
     finish = asyncio.Event()
 
     async def chat(socket: Any) -> None:

@@ -50,7 +50,7 @@ class Agent:
         return self._pools.setdefault(pool_size, asyncio.Semaphore(pool_size)) if pool_size else nullcontext()
 
     async def _respond(self, job: Job) -> int:
-        with _allocated(job.held_bytes):
+        with _allocated(job.steady_bytes):
             context = await self._context(job)
             with _allocated(job.excursion_bytes) as excursion:
                 early = EXCURSION_SHARE * sum(job.answer_seconds)

@@ -1,4 +1,4 @@
-"""The shape of agent work: how long a run takes and how much memory it holds.
+"""The shape of agent work: how long a run takes and how much memory it uses.
 
 The constants were measured in real agent sessions. Those for tokens and durations are from callanjfox/kv-cache-tester
 (Apache-2.0). Durations and sizes are unscaled here. The time and memory scales are applied last.
@@ -35,7 +35,7 @@ MEMORY_MEDIAN_BYTES = 210 * MEGABYTE
 MEMORY_SIGMA = 0.15
 PEAK_BYTES_AT = ((0.0, 210), (0.5, 291), (0.9, 441), (0.99, 2_050), (1.0, 4_060))
 
-# The cache holds prompt results, whose popularity follows Zipf's law.
+# The cache stores prompt results, whose popularity follows Zipf's law.
 KEYS = 20_000
 ZIPF_EXPONENT = 0.9
 RESULT_MEDIAN_BYTES = 1_048_576
@@ -53,16 +53,16 @@ class Job:
         context_seconds: Upstream time of the cacheable part.
         result_bytes: Size of the cached result.
         answer_seconds: Upstream time of each call that produces the answer.
-        held_bytes: Memory held during the whole run.
-        excursion_bytes: Additional memory held during a part of the run.
-        pool_size: Size of the connection pool from which the run holds one connection, or 0 for no pool.
+        steady_bytes: Memory used during the whole run.
+        excursion_bytes: Additional memory used during a part of the run.
+        pool_size: Size of the connection pool from which the run uses one connection, or 0 for no pool.
     """
 
     key: str
     context_seconds: float
     result_bytes: int
     answer_seconds: tuple[float, ...]
-    held_bytes: int
+    steady_bytes: int
     excursion_bytes: int
     pool_size: int
 
@@ -100,7 +100,7 @@ class Shape:
         key = key if key is not None else self._popular_key()
         seconds = self.seconds() * self._time_scale
         peak_bytes = _peak_bytes(min(self._random.random(), self._tail_quantile))
-        held_bytes = min(peak_bytes, MEMORY_MEDIAN_BYTES * self._random.lognormvariate(0, MEMORY_SIGMA))
+        steady_bytes = min(peak_bytes, MEMORY_MEDIAN_BYTES * self._random.lognormvariate(0, MEMORY_SIGMA))
         memory = self._memory_scale * memory_factor
         responses = 2 if self._random.random() < 0.3 else 1
         return Job(
@@ -108,8 +108,8 @@ class Shape:
             context_seconds=seconds * CACHEABLE_SHARE,
             result_bytes=int(_result_bytes(key) * self._memory_scale),
             answer_seconds=(seconds * (1 - CACHEABLE_SHARE) / responses,) * responses,
-            held_bytes=int(held_bytes * memory),
-            excursion_bytes=int((peak_bytes - held_bytes) * memory),
+            steady_bytes=int(steady_bytes * memory),
+            excursion_bytes=int((peak_bytes - steady_bytes) * memory),
             pool_size=pool_size,
         )
 

@@ -1,7 +1,7 @@
 """The inbound proxy: the path of a request from a client to the agent, and of its response back.
 
 Start with `proxy.py`, which classifies each request. `runner.py` makes a run wait for a worker. `relay.py` then
-transfers the request, and `exchange.py` holds its state. If the gate shares its queue with the gates of other pods,
+transfers the request, and `exchange.py` contains its state. If the gate shares its queue with the gates of other pods,
 `sharing.py` extends the proxy, and `peer_relays.py` extends the relay. The other modules watch the requests that pass:
 
 - `progress.py` learns what work a drain must wait for.

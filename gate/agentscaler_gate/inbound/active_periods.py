@@ -1,4 +1,4 @@
-"""Passes on a WebSocket or a subscription, and lets it hold a worker only while messages flow.
+"""Passes on a WebSocket or a subscription, and lets it use a worker only while messages flow.
 
 A WebSocket can stay open for hours. So can a *subscription*, which is a GraphQL response that waits for later results.
 If each of them kept a worker, a few idle clients would block the pod. The gate therefore counts each *active period*,
@@ -59,7 +59,7 @@ async def pass_on_websocket(runtime: Runtime, exchange: Exchange, response: Clie
 
 
 async def pass_on_subscription(runtime: Runtime, exchange: Exchange, upstream: ClientResponse, kind: Kind) -> None:
-    """Pass on a GraphQL subscription. Like a WebSocket, it holds a worker only while results arrive."""
+    """Pass on a GraphQL subscription. Like a WebSocket, it uses a worker only while results arrive."""
     activity = MessageActivity()
     is_compressed = "Content-Encoding" in upstream.headers
     activity.client_sent(0)  # a drain waits for the first result, as for the reply to a message
@@ -132,7 +132,7 @@ class ActivePeriods:
         Args:
             first_run: The run of the request that has opened the connection.
             timed: Measures the first period, so that the gate learns whether this kind falls idle quickly.
-            worker: Holds the worker of `first_run`.
+            worker: Keeps the worker of `first_run`.
         """
         activity = self._activity
         waited_seconds = 0.0 if timed is None else await _wait_for_first_token(activity, timed.kind)
@@ -192,7 +192,7 @@ class ActivePeriods:
     async def _outwait_silence(self, turn: Turn, worked_until: float) -> bool:
         """Count a silent turn as load while its answer is awaited. Return whether the next period continues the turn.
 
-        The turn holds no worker meanwhile, so a wrong guess delays no other request.
+        The turn uses no worker meanwhile, so a wrong guess delays no other request.
         """
         kind = turn.kind
         # Other connections change what is known about the kind, so the turn is examined again and again.

@@ -71,7 +71,7 @@ class Exchange:
     run: Run | None = None
     """Set when this pod has admitted the run."""
     worker: AsyncExitStack = field(default_factory=AsyncExitStack)
-    """Holds the run's worker. Closing it releases the worker, which a WebSocket does when it first falls idle."""
+    """Keeps the run's worker. Closing it releases the worker, which a WebSocket does when it first falls idle."""
 
     @property
     def upgrade(self) -> str:

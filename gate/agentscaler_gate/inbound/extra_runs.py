@@ -1,6 +1,6 @@
 """Starts a queued run above the pod's worker limit, and bounds the number of such *extra runs*.
 
-`nested.py` asks for an extra run if the runs that hold all workers seem to wait for a run in the queue.
+`nested.py` asks for an extra run if the runs that use all workers seem to wait for a run in the queue.
 
 Invariant: no extra run takes the pod more than `workers.maxExtraRuns` above its limit. The operator sets that number,
 which is lower if memory is short. Nor does an extra run exceed the concurrency at which the agent is known to refuse
@@ -31,7 +31,7 @@ class Tracked:
     """The gate's record of one run. While the run waits, the queue carries it as `Admission.context`."""
 
     is_socket: bool = False
-    """Whether the run is a WebSocket or a subscription, which holds a worker only while it is active."""
+    """Whether the run is a WebSocket or a subscription, which uses a worker only while it is active."""
     is_extra: bool = False
     """Whether the gate has started the run above the worker limit."""
     timeout_factor: int = 1

@@ -2,13 +2,13 @@
 
 A *parent* is a run that calls its own Service, for example to start a sub-agent. That request reaches a gate as a new
 run, the *child*, which needs a worker of its own. The parent keeps its worker while it waits for the response. If
-parents hold all workers, their children stay in the queue and no run can finish.
+parents use all workers, their children stay in the queue and no run can finish.
 
 Question: is the pod deadlocked, and when should the gate act?
 
 A child looks like any other request, so the gate has to guess from timing. It takes these steps:
 
-1. It suspects a deadlock, here named a *stall*, if runs are queued, the runs that hold the workers are all old, and the
+1. It suspects a deadlock, here named a *stall*, if runs are queued, the runs that use the workers are all old, and the
    agent's outgoing connections, its *calls*, have long been silent. Normally, that takes at least 20 s.
 2. It starts the likeliest child above the worker limit, as an *extra run*. `nested_evidence.py` ranks the queued runs,
    and `extra_runs.py` starts them and bounds their number.
@@ -178,7 +178,7 @@ class NestedRuns:
         limiter = self._limiter
         blocking_runs = max(limiter.limit, limiter.running)  # all workers, and any runs above the limit
         # A fair queue can keep the last worker from a client with many queued runs, so that other clients can use it.
-        # That client's children cannot get this worker, so its parents are deadlocked although they hold one worker
+        # That client's children cannot get this worker, so its parents are deadlocked although they use one worker
         # fewer than the limit. The runs of other clients on the last worker must not count as progress, so the newest
         # run is left out. But while an extra run is in flight, the newest run may be that one. All runs count then,
         # so there is no new stall until the extra run has lasted for the stall time too.
@@ -204,7 +204,7 @@ class NestedRuns:
         therefore multiplies the duration of the stall by a *weight*, the number of silent calls per stalled run, and
         acts when the product reaches the stall time.
 
-        Example: 2 runs have held both workers since 0 s, a newer run is queued, and the stall time is 20 s.
+        Example: 2 runs have used both workers since 0 s, a newer run is queued, and the stall time is 20 s.
 
         - With 2 silent calls, the weight is 1. An extra run starts as soon as both have been silent for 20 s.
         - With 1 silent call, the weight is 1/2, and the extra run starts at 40 s.
@@ -264,7 +264,7 @@ class NestedRuns:
 
     def _may_start(self, waiter: Waiter) -> bool:
         """Return whether a run is still queued, and is not being kept there because its model provider is failing."""
-        return not waiter.turn.done() and not self._limiter.holds(waiter.admission.route)
+        return not waiter.turn.done() and not self._limiter.must_wait(waiter.admission.route)
 
     def _start_likeliest_child(self) -> None:
         waiter = next(filter(self._may_start, self._likely_children), None)

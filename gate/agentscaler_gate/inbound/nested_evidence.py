@@ -1,7 +1,7 @@
 """Guesses from timing which queued run the runs in flight are waiting for. No I/O.
 
 A *parent* is a run that calls its own Service, and keeps its worker while it waits. That request arrives as a new run,
-the *child*, which looks like any other. If parents hold all workers, `nested.py` must find a child in the queue.
+the *child*, which looks like any other. If parents use all workers, `nested.py` must find a child in the queue.
 
 The kernel shows the gate the agent's outgoing TCP connections, here named *calls*, and when each of them last sent and
 received data. That gives two clues. The call of a waiting parent is silent. And a child arrives just after its parent

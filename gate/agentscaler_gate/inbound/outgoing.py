@@ -1,6 +1,6 @@
 """Lists the connections that the agent has opened to other servers.
 
-A run that calls its own Service keeps its worker while it waits for a second run. If such runs hold all workers, the
+A run that calls its own Service keeps its worker while it waits for a second run. If such runs use all workers, the
 pod is deadlocked. `nested.py` recognizes that by outgoing connections that stay silent, and gets them from this module.
 
 Question: which of the pod's TCP connections could be a run's call to another run? All containers of a pod share one
@@ -54,7 +54,7 @@ def outgoing(agent_port: int | None, egress_port: int | None) -> list[TcpSocket]
 
 
 def _sockets_of_server(listener_inodes: set[int]) -> set[int]:
-    """Return the inodes of all sockets of the processes that hold one of these listeners, and of their descendants.
+    """Return the inodes of all sockets of the processes that own one of these listeners, and of their descendants.
 
     This matters outside Kubernetes, where the socket table has the connections of the whole host. In a pod, the gate
     usually sees no process of another container, so the result is empty.

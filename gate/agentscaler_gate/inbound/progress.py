@@ -2,7 +2,7 @@
 
 Question: would stopping the agent now lose something that this request has started, or is waiting for?
 
-The worker limiter knows only the runs that hold a worker. A drain must also wait for downloads, for streams that still
+The worker limiter knows only the runs that use a worker. A drain must also wait for downloads, for streams that still
 deliver results, and for jobs that continue after their response. It must not wait for an idle stream, which can stay
 open for ever. This module tells these apart with the help of `conventions.py`, which describes the agent protocols
 and frameworks, and reports its findings to `work.tracker.Work`.
@@ -409,7 +409,7 @@ class Progress:
             self._work.jobs.accepted(object(), self._job_ids[:_MAX_JOB_IDS])
         elif self._final_status() < 400:
             self._work.run_completed(self._work.clock() - sent_at)
-            if self._is_receipt(sent_at):  # It may be any created record, so it is no load, and only holds a drain.
+            if self._is_receipt(sent_at):  # It may be any created record, so it is no load, and only delays a drain.
                 self._work.jobs.accepted(object(), self._job_ids[:_MAX_JOB_IDS], load_seconds=0)
 
     def _is_receipt(self, sent_at: float) -> bool:
@@ -445,7 +445,7 @@ class Progress:
             self._work.run_abandoned(seconds_in_agent, has_responded=has_responded, run=self)
 
     def ended(self) -> None:
-        """Release what the request holds, however it ended."""
+        """Release what the request uses, however it ended."""
         status = self._final_status()
         has_good_status = 0 < status < 400
         self._work.run_ended(self, failed=self.abandoned or not has_good_status, status=status)

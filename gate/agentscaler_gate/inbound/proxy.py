@@ -110,7 +110,7 @@ class InboundProxy:
     ) -> web.StreamResponse:
         """Classify a request, and track it while `serve` handles it. With `known_run`, it is a run in any case."""
         if request.method == standby_messages.CHECK_METHOD and request.path == standby_messages.CHECK_PATH:
-            # The standby, which holds requests while a service has no pods, checks whether it can reach this gate.
+            # The standby, which parks requests while a service has no pods, checks whether it can reach this gate.
             return web.Response(status=204, headers={standby_messages.CHECK_HEADER: "1"})
         is_socket = is_websocket(request.headers)
         exchange = Exchange(request, RequestBody(request), is_socket, can_idle=is_socket)

@@ -1,10 +1,10 @@
 """Executes one run in this pod: waits for a worker, lets the agent serve the request, and records the outcome.
 
-`proxy.py` has already classified the request as a run. Two sorts of such requests do not simply hold a worker from
+`proxy.py` has already classified the request as a run. Two sorts of such requests do not simply use a worker from
 their start to their end:
 
 - A *quick request* resembles others that have ended quickly, as logins do. It may skip the queue, and needs no worker.
-- A request that *can idle* is a WebSocket or a GraphQL subscription. It holds a worker only while messages flow.
+- A request that *can idle* is a WebSocket or a GraphQL subscription. It uses a worker only while messages flow.
 
 Invariant: a run releases its worker however it ends, and its outcome is recorded before that. If a client disconnects,
 the server cancels the task of its request, so every `await` in this module can raise `CancelledError`.
@@ -137,7 +137,7 @@ class Runner:
             return await self._wait_in_queue(exchange, admission)
 
     async def _wait_in_queue(self, exchange: Exchange, admission: Admission) -> Run:
-        """Wait until `exchange.worker` holds a worker, or until the client disconnects."""
+        """Wait until `exchange.worker` has a worker, or until the client disconnects."""
         if exchange.request.content.is_eof():
             # The whole body has arrived, so the server keeps reading the socket and sees a disconnect by itself.
             return await exchange.worker.enter_async_context(self._runtime.run(admission))
@@ -169,20 +169,20 @@ class Runner:
     ) -> web.StreamResponse:
         """Transfer a run within its timeout, and report it to the detectors of deadlocks and of overload."""
 
-        def report_to_deadlock_detector(holds_worker: bool) -> None:
-            if holds_worker:
+        def report_to_deadlock_detector(uses_worker: bool) -> None:
+            if uses_worker:
                 self._nested.started(tracked)
                 return
             status = exchange.final_status()
             succeeded = status is not None and status < 400
             self._nested.ended(tracked, succeeded=succeeded, refused=status in REFUSAL_STATUSES)
 
-        # The deadlock detector must know which requests hold a worker, and that can change during the transfer. A quick
+        # The deadlock detector must know which requests use a worker, and that can change during the transfer. A quick
         # request gets a worker if it takes too long, and a slow upload gives up its worker. The limiter reports these
-        # changes through `on_run`. A request without a `Timed` holds its worker throughout.
+        # changes through `on_run`. A request without a `Timed` keeps its worker throughout.
         timed = exchange.timed
         if timed is None or timed.phase is Phase.RUNNING:
-            report_to_deadlock_detector(holds_worker=True)
+            report_to_deadlock_detector(uses_worker=True)
         if timed is not None:
             timed.on_run = report_to_deadlock_detector
         ticket = self._overload.run_started()
@@ -196,7 +196,7 @@ class Runner:
             if timed is not None:
                 timed.on_run = None
             if timed is None or timed.phase is Phase.RUNNING:
-                report_to_deadlock_detector(holds_worker=False)
+                report_to_deadlock_detector(uses_worker=False)
 
     async def _transfer_with_timeout(self, exchange: Exchange, relay: AgentRelay, seconds: float) -> web.StreamResponse:
         """Transfer a run. After `seconds`, respond with 504, or abort a response that has already begun."""

@@ -89,7 +89,7 @@ class SharingProxy:
             self._group.affinity.note_request(request.headers, request.raw_path, exchange.body.prefix)
         try:
             while peer := await self._group.destination(exchange.session, messages):
-                # A forwarded WebSocket holds a worker at the peer, not here. This gate tracks it as a plain connection.
+                # A forwarded WebSocket uses a worker at the peer, not here. This gate tracks it as a plain connection.
                 exchange.progress.classified(messages, is_run=exchange.is_run and not exchange.can_idle)
                 with suppress(NotSentError):  # the peer now counts as unreachable, so the loop will not retry it
                     return await self._forward(exchange, peer, Forwarded(time.monotonic() - arrived_at))
@@ -160,9 +160,9 @@ class SharingProxy:
         kind = None if exchange.timed is None else exchange.timed.kind
         try:
             # A peer can be the better pod even if a worker is free here, for example because it has fewer runs. The run
-            # holds the local worker while the gate asks its peers, and uses that worker if no peer accepts.
+            # keeps the local worker while the gate asks its peers, and uses that worker if no peer accepts.
             may_move_early = movable and group.affinity.may_move_early(kind)
-            if may_move_early and group.early_offers.hold_worker(exchange.client):
+            if may_move_early and group.early_offers.take_worker(exchange.client):
                 grant = await group.early_offers.search(exchange.client, exchange.route)
                 waited_seconds = time.monotonic() - arrived_at
                 self._runtime.metrics.arrivals.inc()  # a peer does not count a run for which it has granted a worker

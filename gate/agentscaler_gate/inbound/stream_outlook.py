@@ -1,7 +1,7 @@
 """Tells a drain whether a response that stays open is an answer, or only waits for notifications. No I/O.
 
 A stream has no message of the client that could show a question. It is an answer if its events have flowed, if its URL
-contains a sentence, or if streams of its kind end with a result. Any other stream holds a drain only briefly.
+contains a sentence, or if streams of its kind end with a result. Any other stream delays a drain only briefly.
 
 Example: `GET /chat?q=Where+is+my+order` is silent for 40 s, and a drain waits for it. It does not wait for
 `GET /events`, which has sent a greeting and the time of day.

@@ -1,11 +1,11 @@
 """Lends the worker of a slow upload to other runs.
 
-A run gets its worker before its body has arrived. A few clients that upload files over slow links could therefore hold
-all workers, while the agent has nothing to do.
+A run gets its worker before its body has arrived. A few clients that upload files over slow links could therefore
+occupy all workers, while the agent has nothing to do.
 
 Question: is the agent working on this request, or only waiting for the client to send the body?
 
-If the client is slow, the request gives up its worker, and its body keeps flowing to the agent. The gate holds back
+If the client is slow, the request gives up its worker, and its body keeps flowing to the agent. The gate withholds
 only the last chunk, until the request has a worker again. If similar requests are known to end quickly, the request may
 instead continue without a worker, as a *quick request*.
 

@@ -12,7 +12,7 @@ it. The operator sends the gates two settings that make a peer better than this 
 
 A pod has *room* if it has a free worker, and fewer runs than the number that applies to it.
 
-Invariant: the run holds a local worker during the search. If no peer takes it, it starts here without queuing.
+Invariant: the run keeps a local worker during the search. If no peer takes it, it starts here without queuing.
 
 Example: pods have 8 workers and prefer 4 runs. This pod has 4 runs when a fifth arrives, and a peer last reported 2.
 The gate offers the run to that peer, which accepts only if it still has fewer than 4. If the peer has not replied
@@ -78,7 +78,7 @@ class EarlyOffers:
         """The peers that have not replied in time. They get no further offer until that call has ended."""
         self._search_failed_at = -math.inf
 
-    def hold_worker(self, client: str = "") -> bool:
+    def take_worker(self, client: str = "") -> bool:
         """Return whether a new run should be offered to peers first, and if so, take a local worker for it.
 
         The caller must then await `search` at once. `client` identifies the run's client if workers are shared fairly.
@@ -99,7 +99,7 @@ class EarlyOffers:
         return self._runtime.reserve_worker(client)
 
     async def search(self, client: str = "", route: str = "") -> Grant | None:
-        """Exchange the held worker for one at a peer. If the result is None, the caller still holds the local one."""
+        """Exchange the local worker for one at a peer. If the result is None, the caller still has the local one."""
         keeps_worker = False  # so that the local worker is also released if the client leaves during the search
         try:
             grant = await self._ask_peers(client, route)
@@ -126,7 +126,7 @@ class EarlyOffers:
                 self._scout.pause(scout.id)
                 return None
             # The scout has declined. Other peers are better only if this pod is beyond the preferred number of runs.
-            # `running` includes the worker that this run holds.
+            # `running` includes the worker that this run has.
             has_room_here = self._runtime.running <= preferred
             if has_room_here:
                 return None

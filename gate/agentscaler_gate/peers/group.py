@@ -58,7 +58,7 @@ class Group:
     Args:
         listed: The value of `--peers`.
         port: The port on which this gate accepts runs.
-        runtime: Holds the workers and the queue.
+        runtime: Has the workers and the queue.
         agent: The agent of this pod.
         sessions: The sessions of this pod.
         work: Knows how long the runs in this pod take.

@@ -25,7 +25,7 @@ DIRECTORY: Final = Path("/dev/shm")  # noqa: S108 (the file's owner is checked)
 MAX_LINES: Final = 60_000
 """The size at which the file is rewritten. The distance to `KEPT_LINES` keeps rewrites rare."""
 KEPT_LINES: Final = 50_000
-"""The most keys that a rewrite keeps. That is enough for the 45,000 that the tables of `sessions` can hold."""
+"""The most keys that a rewrite keeps. That is enough for the 45,000 that the tables of `sessions` can store."""
 _MAX_LINE_LENGTH: Final = 64
 """More characters than any key has. Together with `MAX_LINES`, it bounds how much of the file is read."""
 _LINE: Final = re.compile(r"[a-z]+:[0-9a-f]{32}")

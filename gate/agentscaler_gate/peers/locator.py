@@ -31,7 +31,7 @@ from agentscaler_gate.peers.session_keys import Session, SessionType
 from agentscaler_gate.peers.sessions import Sessions
 from agentscaler_gate.peers.tasks import Tasks
 
-HOLD_SECONDS: Final = 20.0
+WAIT_SECONDS: Final = 20.0
 """How long a request waits for a peer in doubt. It exceeds the 15 s for which a restarting peer is in doubt."""
 _MAX_REMEMBERED: Final = 10_000
 """The most sessions whose owner the gate remembers. Forgetting one only costs another search."""
@@ -86,7 +86,7 @@ class Locator:
             OwnerSilentError: A peer that may own the session has not responded for as long as a request waits.
         """
         replies: dict[Peer, Reply] = {}
-        deadline = time.monotonic() + HOLD_SECONDS
+        deadline = time.monotonic() + WAIT_SECONDS
         # Each pass takes one step. Other requests and replies can change the state at every `await`, so the next pass
         # checks everything again.
         while not self._sessions.owns(session):

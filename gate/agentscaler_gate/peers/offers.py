@@ -1,7 +1,7 @@
 """Looks for free workers in other pods while runs (agent requests) are waiting in this pod.
 
 This is the sending side of the shared queue. The gates of the service's other pods are this gate's *peers*. The
-*limiter* holds this pod's workers and queue. A queued run is *movable* if it depends on no state in this pod.
+*limiter* manages this pod's workers and queue. A queued run is *movable* if it depends on no state in this pod.
 
 Question: which peer can start one of the queued runs now? An *offer* asks one peer to reserve a worker. The gate sends
 offers in *rounds* of a few peers. If a peer accepts, the limiter hands it the next queued run that may move.
@@ -73,7 +73,7 @@ class Offers:
     """Hands queued runs over to peers. It does nothing while the queue is empty.
 
     Args:
-        limiter: Holds this pod's queue.
+        limiter: Has this pod's queue.
         members: The peers.
         link: Sends the offers.
         tasks: Owns the background work.

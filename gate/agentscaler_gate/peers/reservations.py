@@ -46,7 +46,7 @@ class Reservations:
         return ticket
 
     def claim(self, ticket: str) -> bool:
-        """Return whether a ticket is valid. If it is, the caller now holds the worker."""
+        """Return whether a ticket is valid. If it is, the caller now has the worker."""
         if (expiry := self._expiry.pop(ticket, None)) is not None:
             expiry.cancel()
         return expiry is not None

@@ -154,10 +154,10 @@ class Sessions:
         latest_uses_first = reversed(self._active.values())
         used_recently = sum(1 for _ in takewhile(lambda used_at: used_at > recent_since, latest_uses_first))
         # A session with a long open request, such as a stream, is live although its last use was recorded long ago.
-        only_held_by_open_request = sum(
+        only_kept_by_open_request = sum(
             self._active.get(session, math.inf) <= recent_since for session in self._open_requests
         )
-        return used_recently + only_held_by_open_request + len(self.streams)
+        return used_recently + only_kept_by_open_request + len(self.streams)
 
     def may_be_live(self, unused_seconds: float) -> bool:
         """Return whether an active session can still be live if the whole pod has been unused for this long."""

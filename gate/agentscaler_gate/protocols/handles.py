@@ -31,7 +31,7 @@ _OVERLAP_BYTES: Final = MAX_LENGTH + 64
 _JOB_HEADERS: Final = ("Location", "Content-Location", "Operation-Location")
 """The headers in which a 202 response names the URL of its job."""
 _JOB_MEMBER: Final = re.compile(r"id|job|task|.*(_id|Id|ID|url|Url|URL|uri|Uri|location|href)")
-"""The names of the JSON members of a 202 response that can hold a job's ID or URL."""
+"""The names of the JSON members of a 202 response that can contain a job's ID or URL."""
 _MAX_JOB_BYTES: Final = 4_096
 """The largest body of a 202 response that is examined. It is parsed again with each chunk, so it is small."""
 _ID: Final = re.compile(r"(?!v[0-9]\w{0,7}\Z)(?=.*[0-9]|.{16}).{1,128}")

@@ -1,6 +1,6 @@
 """Tells whether a WebSocket between a client and the agent carries work, or is only open.
 
-A WebSocket is *active*, and counts as a run that holds a worker, while messages flow or a client's message awaits its
+A WebSocket is *active*, and counts as a run that uses a worker, while messages flow or a client's message awaits its
 reply. Otherwise it is *idle*. The runtime's `MessageActivity` has those rules. This module applies them to the raw
 bytes that the gate sees, and adds a rule for the *opening message*, which a client sends right after it has connected.
 It also follows the latest *turn*, whose answer can still be outstanding on an idle connection (see `turns.py`).
@@ -81,7 +81,7 @@ class SocketActivity(MessageActivity):
         """Shorten the wait for a reply to the opening message. Return the seconds that were waited in vain.
 
         A message without a reply normally keeps a connection active for `REPLY_SECONDS`. But the opening message is
-        often a login or a subscription, which gets no reply, and each such connection would hold a worker for that
+        often a login or a subscription, which gets no reply, and each such connection would use a worker for that
         long. So after the connection's first silence, the gate waits only `patience_seconds` more. If the agent replies
         after that silence, however late, `on_reply` is called, so that the gate can give later connections the full
         time.

@@ -2,7 +2,7 @@
 
 A run that started then would only occupy a worker, or take quota from the runs that have already started.
 
-- `holding` decides whether a run may start. Begin there.
+- `start_rules` decides whether a run may start. Begin there.
 - `ramp` lets the runs in flight grow slowly after a rate limit.
 - `cutoffs` decides which queued runs have waited for too long, and are rejected.
 """

@@ -21,14 +21,14 @@ from aiohttp import web
 
 from agentscaler_gate import standby_messages
 from agentscaler_gate.long_polls import LongPolls
-from agentscaler_gate.standby.hold import Hold
+from agentscaler_gate.standby.parking import Parking
 
 
 @dataclass(frozen=True, slots=True)
 class Admin:
     """Answers the requests on the admin port."""
 
-    hold: Hold
+    parking: Parking
     path_check: asyncio.Task[None]
     """Ends once the standby has reached a pod of the agent, or knows that there is none."""
     terminating: asyncio.Event
@@ -72,8 +72,8 @@ class Admin:
             return web.Response(status=403, text=f"The header {standby_messages.UID_HEADER} must name this pod.\n")
         if not self.terminating.is_set():
             return web.Response(status=409, text="This pod is not terminating.\n")
-        self.hold.is_dismissed = True
-        self.hold.refresh()
+        self.parking.is_dismissed = True
+        self.parking.refresh()
         return web.Response(text="ok\n")
 
     async def _report(self, seen: str | None) -> web.Response:
@@ -82,9 +82,9 @@ class Admin:
         Without a change, answer after `REPORT_SECONDS`, or as soon as the standby drains.
         """
         last_report = standby_messages.Report.decode(seen or "")
-        self.hold.polled_at = time.monotonic()
+        self.parking.polled_at = time.monotonic()
         with suppress(TimeoutError):
             async with asyncio.timeout(standby_messages.REPORT_SECONDS):
-                while self.hold.report == last_report and not self.draining.is_set():
-                    await self.hold.changed()
-        return web.Response(text=self.hold.report.encode(), content_type="application/json")
+                while self.parking.report == last_report and not self.draining.is_set():
+                    await self.parking.changed()
+        return web.Response(text=self.parking.report.encode(), content_type="application/json")

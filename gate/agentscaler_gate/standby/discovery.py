@@ -1,7 +1,7 @@
 """The standby's background tasks, which find the agent's pods and check that the standby can reach them.
 
 The *standby* is a gate without an agent. It receives the requests of a service that has been scaled to zero, keeps them
-waiting in its `Hold` until the operator has started a pod, and then forwards them.
+in its `Parking` until the operator has started a pod, and then forwards them.
 
 - `follow_list` reads the operator's list of pods. The operator writes the list to an annotation of the standby's pod,
   and the kubelet copies the annotation to a file.
@@ -21,7 +21,7 @@ from aiohttp import ClientError, ClientSession
 
 from agentscaler_gate import standby_messages
 from agentscaler_gate.peers.discovery import resolve
-from agentscaler_gate.standby.hold import Hold
+from agentscaler_gate.standby.parking import Parking
 from agentscaler_gate.transport.address import Address
 
 CONNECT_SECONDS: Final = 1.5
@@ -46,47 +46,47 @@ The first checks can fail harmlessly, because a network plugin may apply the pol
 """
 
 
-async def follow_list(file: Path, hold: Hold) -> None:
+async def follow_list(file: Path, parking: Parking) -> None:
     """Keep reading the operator's list of pods from its file, and let the waiting requests look for a pod."""
     while True:
         with suppress(OSError, UnicodeError):
             text = file.read_text()  # noqa: ASYNC240 (the volume is in memory)
             if (listed := standby_messages.Backends.decode(text)) is not None:
-                hold.pods.follow(listed)
-        hold.refresh()
-        await asyncio.sleep(_IDLE_POLL_SECONDS if hold.is_empty else _BUSY_POLL_SECONDS)
+                parking.pods.follow(listed)
+        parking.refresh()
+        await asyncio.sleep(_IDLE_POLL_SECONDS if parking.is_empty else _BUSY_POLL_SECONDS)
 
 
-async def follow_dns(name: Address, client: ClientSession, hold: Hold) -> None:
+async def follow_dns(name: Address, client: ClientSession, parking: Parking) -> None:
     """Keep finding ready pods in DNS, which works without the operator. `name` includes the port of their gates.
 
     An idle standby sends no queries. A DNS server would cache their empty answer, and so hide the first pod for a time.
     """
     while True:
         await asyncio.sleep(_LOOKUP_SECONDS)
-        if hold.needs_lookup():
+        if parking.needs_lookup():
             pods = [Address(host, name.port) for host in sorted(await resolve(name.host))]
             is_reached = await asyncio.gather(*(_reaches(client, pod) for pod in pods))
-            hold.pods.from_dns = tuple(compress(pods, is_reached))
+            parking.pods.from_dns = tuple(compress(pods, is_reached))
 
 
-async def check_path_to_pods(client: ClientSession, hold: Hold) -> None:
+async def check_path_to_pods(client: ClientSession, parking: Parking) -> None:
     """Return once the standby may become ready: it has reached a ready pod, or the service has none.
 
     The operator starts the standby before it stops the last pod. If a NetworkPolicy blocks the path between them, the
     standby could never forward a request. It then reports `is_cut_off`, and the operator keeps that pod.
     """
     # Without the operator's list, it is unknown whether the service has pods.
-    while hold.pods.listed is None:  # noqa: ASYNC110 (only at the start)
+    while parking.pods.listed is None:  # noqa: ASYNC110 (only at the start)
         await asyncio.sleep(_IDLE_POLL_SECONDS)
     failures = 0
-    while ready := hold.pods.listed.ready:
+    while ready := parking.pods.listed.ready:
         if any(await asyncio.gather(*(_reaches(client, pod) for pod in ready))):
             break
         failures += 1
-        hold.is_cut_off = failures >= _CHECKS_BEFORE_REPORT
+        parking.is_cut_off = failures >= _CHECKS_BEFORE_REPORT
         await asyncio.sleep(_RECHECK_SECONDS)
-    hold.is_cut_off = False
+    parking.is_cut_off = False
 
 
 async def _reaches(client: ClientSession, pod: Address) -> bool:

@@ -1,7 +1,7 @@
 """Handles the requests of clients while their service is scaled to zero.
 
 Such a service *sleeps*, and its requests arrive at the *standby*: a gate without an agent, in a small pod of its own.
-The standby *holds* a request, which means that it keeps the connection open and does not respond. The operator learns
+The standby *parks* a request, which means that it keeps the connection open and does not respond. The operator learns
 of the request and starts a pod, which is the *wake*. The standby then forwards the request to the gate of that pod.
 
 Some requests are *quiet*: health checks, scrapes, idle streams of the Model Context Protocol (MCP), and requests to
@@ -11,8 +11,8 @@ standby answers them itself.
 Invariant: the standby tries a request again only if it could not open a connection for it, so no request runs twice.
 
 Example: during sleep, `GET /healthz` from a load balancer gets an empty 200, and starts no pod. `POST /chat` arrives at
-0 s and is held. A pod is ready at 8 s and gets the request, so the client sees a normal response that is 8 s late.
-Without a ready pod, the client would get 503 after `max_hold_seconds`, which is 120 s by default.
+0 s and is parked. A pod is ready at 8 s and gets the request, so the client sees a normal response that is 8 s late.
+Without a ready pod, the client would get 503 after `max_park_seconds`, which is 120 s by default.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from agentscaler_gate.peers import protocol
 from agentscaler_gate.peers.session_keys import names_sse_session
 from agentscaler_gate.protocols.quiet import Quiet, QuietRequests
 from agentscaler_gate.protocols.upgrade import is_websocket
-from agentscaler_gate.standby.hold import Hold, HoldError
+from agentscaler_gate.standby.parking import Parking, ParkingError
 from agentscaler_gate.standby_messages import CHECK_METHOD, CHECK_PATH, printable
 from agentscaler_gate.transport.address import Address
 from agentscaler_gate.transport.http import ProxiedResponse, Written, end_to_end, pass_on, reason, refusal
@@ -78,14 +78,14 @@ class _Classified:
 
 
 class StandbyProxy:
-    """Answers, holds or forwards each request.
+    """Answers, parks or forwards each request.
 
     Args:
-        hold: The waiting requests, and the addresses of the agent's pods.
+        parking: The parked requests, and the addresses of the agent's pods.
         client: The HTTP client for requests to those pods.
         runs: The methods and paths that can be runs.
         quiet: Recognizes the requests that must not wake the service.
-        max_hold_seconds: The longest time that a request waits for a pod.
+        max_park_seconds: The longest time that a request waits for a pod.
         caller_header: The request header that identifies a client, so that clients share the first pods fairly.
         trusted_proxies: The addresses that may set `X-Forwarded-*` headers, or empty if they are unknown.
 
@@ -95,31 +95,31 @@ class StandbyProxy:
 
     def __init__(
         self,
-        hold: Hold,
+        parking: Parking,
         client: ClientSession,
         runs: Runs,
         quiet: QuietRequests,
-        max_hold_seconds: float,
+        max_park_seconds: float,
         *,
         caller_header: str | None,
         trusted_proxies: str = "",
     ) -> None:
         self.open_requests = 0
-        self._hold = hold
+        self._parking = parking
         self._client = client
         self._runs = runs
         self._quiet = quiet
-        self._max_hold_seconds = max_hold_seconds
+        self._max_park_seconds = max_park_seconds
         self._caller_header = caller_header
         self._trusted_proxies = TrustedProxies(trusted_proxies)
         self._id = secrets.token_hex(16)
 
     async def handle(self, request: web.BaseRequest) -> web.StreamResponse:
-        """Answer, hold or forward a request."""
+        """Answer, park or forward a request."""
         self.open_requests += 1
         try:
             response = await self._respond(request)
-        except HoldError as error:
+        except ParkingError as error:
             response = refusal(503, f"The request was not started because {error}. Retry later.", _RETRY_AFTER_SECONDS)
         finally:
             self.open_requests -= 1
@@ -134,8 +134,8 @@ class StandbyProxy:
         # Another standby checks whether this address is a pod with an agent. The 404 tells it that it is not.
         if (request.method, request.path) == (CHECK_METHOD, CHECK_PATH):
             return web.Response(status=404)
-        until = time.monotonic() + self._max_hold_seconds
-        return await self._forward_or_hold(await self._classify(request), until)
+        until = time.monotonic() + self._max_park_seconds
+        return await self._forward_or_park(await self._classify(request), until)
 
     async def _classify(self, request: web.BaseRequest) -> _Classified:
         body = RequestBody(request)
@@ -150,7 +150,7 @@ class StandbyProxy:
         client = client_id(request.headers, self._caller_header) if is_run else ""
         return _Classified(request, body, messages, is_socket, is_run, quiet, client)
 
-    async def _forward_or_hold(self, classified: _Classified, until: float) -> web.StreamResponse:
+    async def _forward_or_park(self, classified: _Classified, until: float) -> web.StreamResponse:
         """Forward a request as soon as a pod can take it, or answer it if it must not wait.
 
         Example: a run arrives at 0 s, finds no pod, and waits. At 8 s the operator lists a ready pod, but that pod
@@ -158,27 +158,29 @@ class StandbyProxy:
         connects, and the client gets the pod's response.
 
         Raises:
-            HoldError: Too many requests are waiting, or no pod has accepted this one by the monotonic time `until`.
+            ParkingError: Too many requests are waiting, or no pod has accepted this one by the monotonic time `until`.
         """
-        hold = self._hold
+        parking = self._parking
         quiet = classified.quiet
         while True:
-            is_time_up = hold.is_time_up(until)
+            is_time_up = parking.is_time_up(until)
             # When its time is up, a run ignores the limit for each pod. Waiting in a pod's queue is better than a 503.
-            pod = hold.pods.choose(needs_worker=classified.is_run and not is_time_up)
+            pod = parking.pods.choose(needs_worker=classified.is_run and not is_time_up)
             if pod is not None:
-                with hold.sending(pod, is_run=classified.is_run, client=classified.client):
+                with parking.sending(pod, is_run=classified.is_run, client=classified.client):
                     if (response := await self._forward(pod, classified)) is not None:
                         return response
-                hold.pods.skip(pod)
+                parking.pods.skip(pod)
                 if not is_time_up:  # the pod has seen nothing of the request, so another pod can take it
                     continue
             # No pod can take the request now. A health check never waits, and another quiet request waits only if a
             # wake is in progress. If the service cannot wake, the answer is 503, so that monitors see the failure.
-            if quiet is Quiet.CHECK or (quiet is not None and hold.is_asleep):
-                return refusal(503, hold.failure, _RETRY_AFTER_SECONDS) if hold.failure else _without_waking(quiet)
+            if quiet is Quiet.CHECK or (quiet is not None and parking.is_asleep):
+                return (
+                    refusal(503, parking.failure, _RETRY_AFTER_SECONDS) if parking.failure else _without_waking(quiet)
+                )
             if is_time_up:
-                raise hold.expired()
+                raise parking.expired()
             await self._wait(classified, until)
 
     async def _wait(self, classified: _Classified, until: float) -> None:
@@ -188,7 +190,7 @@ class StandbyProxy:
         # data can hide the disconnect, so `watched_in_queue` has to look for it.
         async with nullcontext() if request.content.is_eof() else watched_in_queue(request):
             description = describe(request, classified.messages)
-            await self._hold.wait(description, is_run=classified.is_run, until=until, client=classified.client)
+            await self._parking.wait(description, is_run=classified.is_run, until=until, client=classified.client)
 
     def _as_peer(self) -> web.Response:
         """Answer a gate that takes this standby for a *peer*, which is a gate with which it can share its queue.
@@ -196,7 +198,7 @@ class StandbyProxy:
         The reply says that the standby accepts no runs and keeps no sessions. It also lists the agent's pods, so that
         new gates find each other sooner than through DNS.
         """
-        listed = self._hold.pods.listed
+        listed = self._parking.pods.listed
         pods = () if listed is None else (*listed.ready, *listed.starting)
         reply = protocol.Reply(self._id, leaving=True, runs=0, peers=tuple(map(str, pods)))
         return web.Response(body=reply.encode(), content_type="application/json")
@@ -220,7 +222,7 @@ class StandbyProxy:
                 # The pod is gone, and a pod of another service has its IP address. The body may have been sent, so the
                 # standby cannot repeat the request.
                 if is_misdirected(response):
-                    self._hold.pods.skip(pod)
+                    self._parking.pods.skip(pod)
                     message = "The request was not started because its pod no longer exists."
                     return refusal(503, message, _RETRY_AT_OTHER_POD_SECONDS)
                 if not classified.is_socket or response.status != 101:

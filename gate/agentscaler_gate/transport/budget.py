@@ -44,8 +44,8 @@ _SHED_AGAIN_BYTES: Final = MIB // 4
 """If closing connections has left the budget exceeded, the memory in use must grow by this much before another try."""
 
 
-class Holder(Protocol):
-    """A connection that holds memory."""
+class Consumer(Protocol):
+    """A connection that uses memory."""
 
     def waiting_since(self) -> float | None:
         """Return since when the connection has made no progress, or None if it is healthy and must not be closed."""
@@ -79,7 +79,7 @@ class Budget:
         """The sum of new charges since the last call of `on_growth`."""
         self.capacity_bytes = capacity_bytes
         self.violations = violations
-        self._charges: dict[Holder, int] = {}
+        self._charges: dict[Consumer, int] = {}
         self._charged_bytes = 0
         self._buffers: list[Callable[[], int]] = []
         self._buffer_bytes = 0
@@ -112,11 +112,11 @@ class Budget:
         self._buffer_bytes = sum(current_bytes() for current_bytes in self._buffers)
         return self.used_bytes + more_bytes <= share * self.capacity_bytes
 
-    def charge(self, holder: Holder, size_bytes: int) -> None:
-        """Set the memory that a connection holds. If the budget is exceeded, close connections at once."""
-        more_bytes = size_bytes - self._charges.get(holder, 0)
+    def charge(self, consumer: Consumer, size_bytes: int) -> None:
+        """Set the memory that a connection uses. If the budget is exceeded, close connections at once."""
+        more_bytes = size_bytes - self._charges.get(consumer, 0)
         self._charged_bytes += more_bytes
-        self._charges[holder] = size_bytes
+        self._charges[consumer] = size_bytes
         if more_bytes <= 0:
             return
         self._grown_bytes += more_bytes
@@ -126,15 +126,15 @@ class Budget:
         if self.used_bytes > self._shed_at_bytes:
             self._evict(_SHED_TO_SHARE, waited_seconds=0.0)
 
-    def release(self, holder: Holder) -> None:
+    def release(self, consumer: Consumer) -> None:
         """Remove the charge of a connection that has closed."""
-        self._charged_bytes -= self._charges.pop(holder, 0)
+        self._charged_bytes -= self._charges.pop(consumer, 0)
 
     def check(self) -> None:
         """Enforce all timeouts, and close idle and stalled connections if new requests need their memory."""
         self._shed_at_bytes = self.capacity_bytes
-        for holder in list(self._charges):  # a copy, because a connection that times out removes itself
-            holder.check()
+        for consumer in list(self._charges):  # a copy, because a connection that times out removes itself
+            consumer.check()
         if not self.has_room(0, _RECLAIM_ABOVE_SHARE):
             self._evict(_RECLAIM_TO_SHARE, waited_seconds=_RECLAIM_AFTER_SECONDS)
 
@@ -143,12 +143,12 @@ class Budget:
 
         Spare the healthy connections, and those that have waited for less than `waited_seconds`.
         """
-        waiting = [(since, holder) for holder in self._charges if (since := holder.waiting_since()) is not None]
+        waiting = [(since, consumer) for consumer in self._charges if (since := consumer.waiting_since()) is not None]
         spared_after = time.monotonic() - waited_seconds
-        for since, holder in sorted(waiting, key=lambda pair: pair[0]):
+        for since, consumer in sorted(waiting, key=lambda pair: pair[0]):
             if self.used_bytes <= share * self.capacity_bytes or since > spared_after:
                 break
-            holder.evict()
+            consumer.evict()
         # If only healthy connections remain, the budget can still be exceeded. Every further charge would then repeat
         # this search without a result, so wait until the memory in use has grown noticeably.
         self._shed_at_bytes = max(self.capacity_bytes, self.used_bytes + _SHED_AGAIN_BYTES)

@@ -315,7 +315,7 @@ class Connection(web.RequestHandler):
         self._charge()
 
     def _charge(self) -> None:
-        """Estimate the memory that this connection holds, and report it to the budget.
+        """Estimate the memory that this connection uses, and report it to the budget.
 
         Example: an idle new connection counts 10,240 bytes. A GET request in progress adds 16,384 by default. Its head
         of 500 bytes with 10 headers adds 3 * 500 + 640 * 10 = 7,900, so the charge is 34,524 bytes. If the client stops

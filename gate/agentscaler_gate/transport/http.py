@@ -189,7 +189,7 @@ def refusal(
 class ProxiedResponse(web.StreamResponse):
     """A response that is streamed to the client."""
 
-    def hold_headers(self) -> None:
+    def delay_headers(self) -> None:
         """Send the headers together with the first piece of the body. Call this only if that piece has arrived."""
         self._send_headers_immediately = False
 
@@ -248,13 +248,13 @@ async def pass_on(
     content = upstream_response.content
     has_whole_body = closed is None and content.is_eof() and content.exception() is None
     if has_whole_body:
-        proxied.hold_headers()  # so that one packet can carry the whole response
+        proxied.delay_headers()  # so that one packet can carry the whole response
     await proxied.prepare(request)
     writer = request.writer
     while chunk := await upstream_response.content.readany():
         read(chunk)
         await writer.write(chunk, drain=False)  # type: ignore[call-arg]  # the abstract writer lacks the option
-        del chunk  # otherwise every open stream holds its last chunk while it waits
+        del chunk  # otherwise every open stream keeps its last chunk while it waits
         if request.protocol.writing_paused:  # the client reads more slowly than upstream sends
             await writer.drain()
     if closed is not None and closed.done():

@@ -1,9 +1,9 @@
-"""Estimates how much of the gate's memory the parts of a client's connection hold.
+"""Estimates how much of the gate's memory the parts of a client's connection use.
 
 `connection.py` adds up these estimates, and the gate rejects requests before their sum exceeds its memory limit. The
 constants were measured with CPython 3.11. The *head* of a request is its request line and its headers.
 
-Example: a head of 500 bytes with 10 headers holds 3 * 500 + 640 * 10 = 7,900 bytes once it is parsed.
+Example: a head of 500 bytes with 10 headers uses 3 * 500 + 640 * 10 = 7,900 bytes once it is parsed.
 """
 
 from __future__ import annotations

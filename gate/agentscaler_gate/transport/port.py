@@ -34,9 +34,9 @@ _WAIT_ABOVE_SHARE: Final = 0.7
 The rest of the budget is for the connections of the waiting requests, and for new runs.
 """
 _BURST_SHARE: Final = 0.25
-"""Requests wait for memory only if the listener's own requests hold at least this share of the budget.
+"""Requests wait for memory only if the listener's own requests use at least this share of the budget.
 
-The end of those requests frees memory soon. Other memory, such as that of open streams, may be held for hours.
+The end of those requests frees memory soon. Other memory, such as that of open streams, may stay in use for hours.
 """
 _POLL_SECONDS: Final = 0.05
 """How often the first waiting request checks whether memory has become free."""

@@ -81,5 +81,5 @@ async def _pump(stream: StreamReader, receiver: Any, observe: Callable[[bytes], 
     while (data := await stream.readany()) and receiver.transport is not None:
         receiver.transport.write(data)
         observe(data)
-        del data  # otherwise every open connection holds its last message while it waits
+        del data  # otherwise every open connection keeps its last message while it waits
         await writer.drain()

@@ -84,7 +84,7 @@ class UpstreamProtocol(ResponseHandler):
         return self.transport is not None and self.transport.get_extra_info("sslcontext") is None
 
     def _read_early_response(self) -> None:
-        """Read what the kernel still holds.
+        """Read what the kernel still has.
 
         A server that rejects an upload can respond and close without reading it. The next write then fails, and asyncio
         closes the socket without reading the response.

@@ -1,9 +1,9 @@
 """Estimates the runs that an agent executes outside of any request, from its calls to model providers. No I/O.
 
-A run is normally one open request, which holds a worker of the gate. An agent that responds first and works afterwards
+A run is normally one open request, which uses a worker of the gate. An agent that responds first and works afterwards
 would look idle by that measure. The gate still sees its model calls, which pass through the egress proxy.
 
-Question: how many runs is the agent working on that hold no worker, such as jobs that it has answered with 202?
+Question: how many runs is the agent working on that use no worker, such as jobs that it has answered with 202?
 
 The gate cannot see which run makes a call. A call is *explained* while any run request that reached the agent before
 it is still open. The estimate is the recent peak of the unexplained calls in flight.
@@ -100,7 +100,7 @@ class BackgroundRuns:
         """Return the most unexplained calls that were in flight at once in the last `PEAK_SECONDS`.
 
         `_peaks` keeps only the counts that can still become the maximum. For example, after the counts 5, 2 and 3, it
-        holds 5 and 3. When the 5 leaves the window, the estimate falls to 3.
+        contains 5 and 3. When the 5 leaves the window, the estimate falls to 3.
         """
         now = self._clock()
         current = self._unexplained_calls(now)

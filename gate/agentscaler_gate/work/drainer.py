@@ -46,7 +46,7 @@ class Drainer:
     """The drain of one pod.
 
     Args:
-        runtime: Holds the runs, and whether the pod drains.
+        runtime: Has the runs, and whether the pod drains.
         work: All other work.
         limits: How long the drain waits for work that is not visibly open.
         accepting_seconds: How long the pod still takes new work.

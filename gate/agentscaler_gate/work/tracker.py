@@ -1,4 +1,4 @@
-"""Tracks the agent's work beyond the runs (agent requests) that hold a worker.
+"""Tracks the agent's work beyond the runs (agent requests) that use a worker.
 
 When a pod terminates, the gate *drains* it: it delays the agent's shutdown until the agent's work has ended.
 

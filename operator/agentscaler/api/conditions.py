@@ -368,7 +368,7 @@ class Reason(StrEnum):
     """On decisions. The operator raised the worker limit because more runs fit into each pod. To cap it, set
     `spec.tuning.workers.max`."""
     STEADY = "Steady"
-    """On decisions. Nothing changed, and no constraint is holding a change back."""
+    """On decisions. Nothing changed, and no constraint prevents a change."""
     INITIAL = "Initial"
     """On decisions. The operator set the initial values of the workers, cache or circuit breaker."""
     MANUAL = "Manual"
@@ -442,7 +442,7 @@ class Reason(StrEnum):
     the leak. Until then, set `spec.replaceLeakingPods`, or follow the message if pods cannot be replaced."""
     MEMORY_PRESSURE = "MemoryPressure"
     """On `ScalingLimited` (True), and on decisions. Pods were OOMKilled, memory use is above `spec.objectives.memory`,
-    or not even the minimum number of workers fits into a pod. The operator shrinks the cache and holds or lowers the
+    or not even the minimum number of workers fits into a pod. The operator shrinks the cache and keeps or lowers the
     worker limit. Raise the container's memory limit, lower the minimum of the cache or workers, or look for a memory
     leak."""
     MEMORY_LIMITED = "MemoryLimited"
@@ -456,7 +456,7 @@ class Reason(StrEnum):
     the operator cannot enforce the memory objective. Scrape the kubelet's cAdvisor metrics, or set
     `spec.signals.overrides.memory`. For gVisor and Kata, keep the series that have no `container` label."""
     RATE_LIMITED = "RateLimited"
-    """On `ScalingLimited` (True), and on decisions. The model provider is responding with HTTP 429. The operator holds
+    """On `ScalingLimited` (True), and on decisions. The model provider is responding with HTTP 429. The operator keeps
     the replica count, because more pods would only send more calls. Raise the provider's quota, or set
     `spec.gate.maxConcurrentCalls`."""
     UPSTREAM_FAILING = "UpstreamFailing"
@@ -469,11 +469,11 @@ class Reason(StrEnum):
     """On `ScalingLimited` (True). There are more pods than `spec.gate.maxConcurrentCalls`. Each pod may always make one
     call, so the total can exceed the limit. Lower `spec.tuning.replicas.max` or raise the limit."""
     BOUNDED_MIN = "BoundedMin"
-    """On decisions. A setting is held at its `min` in `spec.tuning`. Lower the minimum to allow further reductions. On
+    """On decisions. A setting is kept at its `min` in `spec.tuning`. Lower the minimum to allow further reductions. On
     `ScalingLimited` (True), an adopted workload keeps the pods that the operator found. Set `spec.tuning.replicas.min`
     to allow fewer."""
     BOUNDED_MAX = "BoundedMax"
-    """On decisions, a setting is held at its `max` in `spec.tuning`. On `ScalingLimited` (True), the load needs more
+    """On decisions, a setting is kept at its `max` in `spec.tuning`. On `ScalingLimited` (True), the load needs more
     replicas than `spec.tuning.replicas.max`. Raise the maximum to allow more capacity. An adopted workload that exceeds
     the default maximum also reports this reason, and keeps its replicas until you set one."""
     WITHIN_RANGE = "WithinRange"
@@ -486,7 +486,7 @@ class Reason(StrEnum):
     `terminationGracePeriodSeconds` higher than the duration of a long run. If the pods export no run durations, also
     set `spec.jobs.finishOnSigterm`."""
     STABILIZED = "Stabilized"
-    """On decisions. The stabilization window holds the replica count at what was needed recently, or pods that were
+    """On decisions. The stabilization window keeps the replica count at what was needed recently, or pods that were
     added for a queue are kept until it drains. To change the window, set `spec.tuning.replicas.behavior`."""
     POLICY_LIMITED = "PolicyLimited"
     """On `ScalingLimited` (True), and on decisions. A policy in `spec.tuning.replicas.behavior` limits how fast the
@@ -580,7 +580,7 @@ class Reason(StrEnum):
     names, or has an outdated grace period or job duration. Pipe your original manifests through `agentscaler inject`.
     If no tool manages the Deployment, use `agentscaler gate --patch` as the message describes."""
     SESSIONS_NOT_ROUTED = "SessionsNotRouted"
-    """On `SessionsAtRisk` (True). A request can reach a pod that does not hold its session. Set `spec.gate.shareQueue`
+    """On `SessionsAtRisk` (True). A request can reach a pod that does not have its session. Set `spec.gate.shareQueue`
     to true, or allow only one replica. No action is needed if the pods share their session state or a load balancer
     keeps each session on its pod."""
     SESSIONS_ROUTED = "SessionsRouted"

@@ -72,7 +72,7 @@ COLUMNS: Final = (
     _column("Cache", "string", ".status.settings.cache.size", "Cache size per pod."),
     _column("Diagnosis", "string", ".status.diagnosis", "Capacity state or bottleneck."),
     _column("Missed", "string", ".status.missedObjectives", "The objectives that are missed."),
-    _column("Reason", "string", ".status.lastDecision.reason", "Reason for the last change, or for a lasting hold."),
+    _column("Reason", "string", ".status.lastDecision.reason", "Reason for the last change, or a lasting constraint."),
     _column("Age", "date", ".metadata.creationTimestamp", "Age of the object."),
     _column("Summary", "string", ".status.lastDecision.summary", "The last decision and its cause.", wide=True),
 )

@@ -220,7 +220,7 @@ class Gate(Model):
     written_providers: Annotated[_Providers | None, Field(alias="providers")] = None
     """Model providers whose calls go through the gate's egress proxy. The proxy holds and retries calls during an
     outage. Each entry is openai, anthropic, google, or the name of an environment variable of the agent container that
-    holds another provider's base URL, for example AZURE_OPENAI_ENDPOINT.
+    contains another provider's base URL, for example AZURE_OPENAI_ENDPOINT.
 
     Set the provider's URL in the container's env, for example in OPENAI_BASE_URL, even if it is the public one.
     Otherwise the calls to that provider bypass the proxy, and the condition ProviderURLAssumed is True.

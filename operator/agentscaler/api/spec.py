@@ -255,7 +255,7 @@ class AgentDeploymentSpec(Model):
     schedules start pods.
     """
     statefulness: Literal["none", "inMemory"] | None = None
-    """Whether pods hold state that is lost when they terminate. With inMemory, the operator scales in only when
+    """Whether pods keep state that is lost when they terminate. With inMemory, the operator scales in only when
     spec.replicas, a maximum or a schedule requires it. Effective default: none."""
     replace_leaking_pods: bool | None = None
     """If true, the operator replaces a pod whose memory grows with its age before the pod is OOMKilled. It adds a

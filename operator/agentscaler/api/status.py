@@ -210,8 +210,8 @@ class AgentDeploymentStatus(Model):
     missed_objectives: _Word | None = None
     """The missed objectives, separated by commas. The ObjectivesMet condition has the details."""
     last_decision: LastDecision | None = None
-    """The most recent decision that changed a setting or a recommendation. After 2 minutes, a lasting hold such as
-    Paused or NoRunsYet takes its place with the summary "no change". That is replaced when the hold has ended."""
+    """The most recent decision that changed a setting or a recommendation. After 2 minutes, a lasting constraint such
+    as Paused or NoRunsYet takes its place with the summary "no change". That is replaced when the constraint ends."""
     records: Annotated[tuple[Record, ...], Field(strict=False, max_length=MAX_RECORDS)] | None = None
     """Up to 10 recent decisions that changed a setting, newest first."""
     memory: Annotated[dict[str, Any], _OPEN] | None = None

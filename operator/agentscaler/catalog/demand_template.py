@@ -26,4 +26,4 @@ class DemandTemplate:
     doubts: tuple[Doubt, ...] = ()
     """The first one that holds is reported."""
     includes_reserved: bool = False
-    """Whether it also counts jobs that a worker holds without running them. More pods could not take those."""
+    """Whether it also counts jobs that a worker has reserved without running them. More pods could not take those."""

@@ -6,7 +6,7 @@ import heapq
 
 
 class DueQueue:
-    """Holds each key at most once. The cost of an operation is logarithmic in the number of keys."""
+    """Contains each key at most once. The cost of an operation is logarithmic in the number of keys."""
 
     def __init__(self) -> None:
         self._due_at: dict[str, float] = {}

@@ -21,7 +21,7 @@ had no time for.
 A burst cannot wait for the object's interval. Each pass therefore begins with one cheap query for the arrivals of all
 objects that count them, and also takes those whose arrivals have risen (`Loop._look_for_bursts`).
 
-A request that a standby holds (`sleep`) cannot wait for the next pass. While an object has a standby, each of its
+A request that a standby parks (`sleep`) cannot wait for the next pass. While an object has a standby, each of its
 events reconciles it at once, with the signals of its last pass (`Loop._urgent`). Each namespace has a rate limit for
 that.
 

@@ -103,7 +103,7 @@ class ScaleProgress:
     own: OwnWrites
     wanted: Settings | None = None
     """The settings of the last decision."""
-    hold: Cause | None = None
+    constraint: Cause | None = None
     """Why the last decision could not scale in."""
     marked: set[str] = field(default_factory=set)
     """Pods on which the operator has set a deletion cost."""

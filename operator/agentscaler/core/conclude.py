@@ -90,7 +90,7 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         trial_runs=scout_runs(ctx, settings.workers),
         # The runs that a gate may start above its workers to end a deadlock, if memory allows fewer than the default.
         extra_runs=extra_runs(ctx, settings.workers),
-        # Whether a gate without an agent must run, which holds requests while the service has no pods.
+        # Whether a gate without an agent must run, which parks requests while the service has no pods.
         standby=sleep.needs_standby(ctx, settings.replicas) or None,
         # The leaking pod that a scale-in is to remove, instead of the idlest one.
         leaving_pod=proposal.leaving_pod,

@@ -58,10 +58,10 @@ def selects(selector: Mapping[str, Any], workload: Body) -> bool:
     labels = at(workload, "spec", "template", "metadata", "labels") or {}
     if any(labels.get(key) != value for key, value in (selector.get("matchLabels") or {}).items()):
         return False
-    return all(_holds(each, labels) for each in selector.get("matchExpressions") or ())
+    return all(_is_met(each, labels) for each in selector.get("matchExpressions") or ())
 
 
-def _holds(requirement: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
+def _is_met(requirement: Mapping[str, Any], labels: Mapping[str, str]) -> bool:
     key, operator = requirement["key"], requirement["operator"]
     if operator in {"In", "NotIn"}:
         return (labels.get(key) in requirement["values"]) == bool(operator == "In")

@@ -92,7 +92,7 @@ def stated_kinds(document: str) -> list[str]:
 
 
 def single_kind(document: str) -> str | None:
-    """Return the kind of a document that evidently holds one object, and not a list."""
+    """Return the kind of a document that evidently contains one object, and not a list."""
     kinds = stated_kinds(document)
     return kinds[0] if len(kinds) == 1 and kinds[0] and not kinds[0].endswith("List") else None
 

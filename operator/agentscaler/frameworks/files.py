@@ -45,7 +45,7 @@ _READERS: Final[Mapping[Format, Callable[[str], Document]]] = {
 
 
 MAX_CHARACTERS: Final = 2**16
-"""More than any agent's settings need. A ConfigMap can hold 1 MiB, and parsing that much TOML takes a second."""
+"""More than any agent's settings need. A ConfigMap can store 1 MiB, and parsing that much TOML takes a second."""
 
 
 def read(form: Format, text: str) -> Document:

@@ -68,8 +68,8 @@ class JsonFile:
         found = _find(self._root, path)
         if found is None:
             return None
-        holder, key = found
-        value: Value | None = holder[key]
+        parent, key = found
+        value: Value | None = parent[key]
         if isinstance(value, dict | list):
             raise BrokenFile(f"{':'.join(path)} must be a single value")
         return value
@@ -86,8 +86,8 @@ class JsonFile:
         """Set the value at a path, creating missing sections."""
         found = _find(self._root, path)
         if found is not None:
-            holder, key = found
-            holder[key] = value
+            parent, key = found
+            parent[key] = value
             return
         at = self._root
         for part in path[:-1]:

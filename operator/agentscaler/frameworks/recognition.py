@@ -99,7 +99,7 @@ def present(inventory: Inventory) -> list[Exporter]:
 
 
 def _fitted(row: Exporter, inventory: Inventory) -> Exporter:
-    """Return a row with the metric and the label that hold the status, if it has alternatives for them."""
+    """Return a row with the metric and the label that contain the status, if it has alternatives for them."""
     if not row.other_status_labels:
         return row
     histogram = _existing(row.histograms, inventory)

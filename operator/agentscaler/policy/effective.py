@@ -55,7 +55,7 @@ def _gate(gate: Gate, spec: AgentDeploymentSpec) -> dict[str, Any]:
     document["runs"] = runs | document.get("runs", {})
     document["sleep"] = gate.sleep.model_dump(mode="json", by_alias=True, exclude_none=True) if gate.sleep else {}
     if spec.tuning is not None and spec.tuning.replicas is not None and spec.tuning.replicas.min == 0:
-        sleep = {"idleSeconds": IDLE_SECONDS, "maxHoldSeconds": defaults.STANDBY_HOLD_SECONDS}
+        sleep = {"idleSeconds": IDLE_SECONDS, "maxHoldSeconds": defaults.STANDBY_PARK_SECONDS}
         document["sleep"] = sleep | document["sleep"]
     return {"queueSize": defaults.QUEUE_SIZE, "drainSeconds": defaults.DRAIN_SECONDS, "shareQueue": False} | document
 

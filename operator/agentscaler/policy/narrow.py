@@ -53,7 +53,7 @@ def to_framework(tuning: Tuning, adapter: Adapter, *, restart: bool) -> tuple[Tu
 
 
 def to_gate(tuning: Tuning, gate: Gate) -> tuple[Tuning, tuple[str, ...]]:
-    """Narrow the size of the cache to the memory of the gate that holds it."""
+    """Narrow the size of the cache to the memory of the gate that contains it."""
     capacity = gate_cache.capacity_bytes(gate)
     tuning, bounds = _narrowed(tuning, _PATHS[Feed.CACHE_BYTES], Range(0, capacity))
     note = (

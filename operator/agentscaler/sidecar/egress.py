@@ -65,7 +65,7 @@ def route_through_gate(agent: Body, providers: Sequence[str], config_maps: Confi
 
     Args:
         agent: The agent container.
-        providers: Keys of `PROVIDERS`, or names of variables that hold another provider's base URL.
+        providers: Keys of `PROVIDERS`, or names of variables that contain another provider's base URL.
         config_maps: Those of its `envFrom` that could be read.
     """
     env = _Environment(agent)
@@ -186,7 +186,7 @@ class _Environment:
         return None if entry.get("valueFrom") or "$(" in value else value
 
     def same(self, name: str, other: str) -> bool:
-        """Return whether two variables are sure to hold the same URL."""
+        """Return whether two variables are sure to contain the same URL."""
         first, second = self._by_name[name], self._by_name[other]
         values = [str(each.get("value", "")).rstrip("/") for each in (first, second)]
         earlier, later = sorted((name, other), key=self.names.index)  # Only a reference to an earlier entry resolves.
@@ -225,7 +225,7 @@ class _Environment:
         return is_extended and not self.ends_with_slash(name)
 
     def is_below(self, name: str, mount: Body) -> bool:
-        """Return whether a variable holds a path inside a mount."""
+        """Return whether a variable contains a path inside a mount."""
         file, place = str(self._by_name[name].get("value", "")), str(mount["mountPath"]).rstrip("/")
         return file == place or file.startswith(f"{place}/")
 

@@ -33,7 +33,7 @@ MAX_DELAY_SECONDS: Final = 60
 """A longer delay is reported, and followed only this far."""
 STEP_SECONDS: Final = 10
 """Delays are rounded up to a multiple of this, so that objects can share queries."""
-HOLD_SECONDS: Final = 300.0
+RETENTION_SECONDS: Final = 300.0
 """The longest delay of this period applies, because delays vary and each change regroups the object."""
 TIMEOUT_SHARE: Final = 0.4
 """Share of the server's timeout that a measurement may use. The pass waits for it."""
@@ -78,7 +78,7 @@ class _Delay:
         return self.measured_at - self.due_at
 
     def add(self, now: float, oldest: float, newest: float, interval_seconds: int) -> None:
-        seen = {seconds: at for seconds, at in self.seen if 0 <= now - at < HOLD_SECONDS}
+        seen = {seconds: at for seconds, at in self.seen if 0 <= now - at < RETENTION_SECONDS}
         # The last sample of a removed pod is overdue too, so only a sample that has just arrived is evidence.
         # It was already missing at the last measurement, or its successor is overdue too.
         late_before = max(self.measured_at, now - interval_seconds) - LAG_SECONDS

@@ -131,7 +131,7 @@ def _timings(rows: Mapping[str, list[_Result]], name: str, label: str, quick_bou
         {each.labels.get(label, ""): each.value for each in rows.get(row(kind, name), ())}
         for kind in (inventory.COUNTS, inventory.SUMS)
     )
-    # Buckets are cumulative, so the smallest one that holds every quick request holds the fewest runs.
+    # Buckets are cumulative, so the smallest one that contains every quick request contains the fewest runs.
     not_long = dict(counts)
     for each in rows.get(row(inventory.BUCKETS, name), ()):
         method = each.labels.get(label, "")

@@ -1,4 +1,4 @@
-"""Runs the queries whose cost a tenant has chosen, so that no number of slow tenants can hold every thread."""
+"""Runs the queries whose cost a tenant has chosen, so that no number of slow tenants can occupy every thread."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from agentscaler.tasks.slots import Slots
 THREADS: Final = 8
 """More would fill the query queue of Prometheus, in which the shared queries then wait too."""
 THREADS_OF_SLOW: Final = 6
-"""How many of them all slow owners together can hold."""
+"""How many of them all slow owners together can occupy."""
 SLOW_SECONDS: Final = 1.0
 """An owner is slow after a query that took this long."""
 REMEMBERED_SECONDS: Final = 600.0

@@ -43,4 +43,4 @@ async def lowest_memory(endpoint: Endpoint, query_plan: Plan, request: SignalReq
         }
     except MALFORMED:
         return {}
-    return {pod: held for pod, held in found.items() if isfinite(held) and held > 0}
+    return {pod: used for pod, used in found.items() if isfinite(used) and used > 0}

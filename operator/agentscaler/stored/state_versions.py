@@ -44,9 +44,9 @@ def _merge_worker_caps(plain: Plain) -> None:
     caps = [plain.get("worker_cap"), (plain.get("kill_cap") or {}).get("workers")]
     if found := [float(cap) for cap in caps if cap is not None]:
         plain["pod_limit"] = {"most_workers": min(found), "cut_at": plain.get("decided_at", 0.0)}
-    for holder, names in ((plain, _REMOVED), (learned, _REMOVED_FROM_LEARNED)):
+    for parent, names in ((plain, _REMOVED), (learned, _REMOVED_FROM_LEARNED)):
         for name in names.split():
-            holder.pop(name, None)
+            parent.pop(name, None)
 
 
 def _flatten_last_minutes(plain: Plain) -> None:

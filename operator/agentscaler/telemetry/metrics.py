@@ -55,7 +55,7 @@ class Telemetry:
             process_wide(registry=self.registry)
         build = Gauge(
             "agentscaler_build_info",
-            "Always 1. The version label holds the version of the operator.",
+            "Always 1. The version label contains the version of the operator.",
             ["version"],
             registry=self.registry,
         )

@@ -83,7 +83,7 @@ async def test_runs_allocate_and_release_real_memory(agent: Agent, http_client: 
     await until(lambda: agent.resident_megabytes() < idle + 30, "memory is released")
 
 
-async def test_the_cache_holds_bytes_and_saves_upstream_calls(
+async def test_the_cache_stores_bytes_and_saves_upstream_calls(
     agent: Agent, http_client: RunClient, upstream: Upstream
 ) -> None:
     agent.tune(1, workers={"maxConcurrent": 30}, cache={"maxBytes": 100_000_000})
@@ -186,8 +186,8 @@ def test_run_durations_and_memory_match_the_measured_distribution() -> None:
     shapes = [Shape(time_scale=1, memory_scale=1, tail_quantile=1, seed=seed) for seed in range(20)]
     jobs = [shape.draw() for shape in shapes for _ in range(2_000)]
     seconds = sorted(job.context_seconds + sum(job.answer_seconds) for job in jobs)
-    held = sorted(job.held_bytes / 1e6 for job in jobs)
-    peak = sorted((job.held_bytes + job.excursion_bytes) / 1e6 for job in jobs)
+    held = sorted(job.steady_bytes / 1e6 for job in jobs)
+    peak = sorted((job.steady_bytes + job.excursion_bytes) / 1e6 for job in jobs)
     measured = [(seconds, 0.5, 6.1), (seconds, 0.95, 28), (seconds, 0.99, 60), (held, 0.5, 210)]
     measured += [(peak, 0.5, 291), (peak, 0.9, 441), (peak, 0.99, 2050)]
     for values, quantile, expected in measured:
@@ -197,6 +197,6 @@ def test_run_durations_and_memory_match_the_measured_distribution() -> None:
 def test_memory_peaks_can_be_capped_and_runs_scaled() -> None:
     shape = Shape(time_scale=0.05, memory_scale=0.05, tail_quantile=0.9, seed=1)
     jobs = [shape.draw(key="same", memory_factor=2) for _ in range(5_000)]
-    assert max(job.held_bytes + job.excursion_bytes for job in jobs) <= 2 * 0.05 * 441e6 + 1
+    assert max(job.steady_bytes + job.excursion_bytes for job in jobs) <= 2 * 0.05 * 441e6 + 1
     assert {(job.key, job.result_bytes) for job in jobs} == {("same", jobs[0].result_bytes)}
     assert max(job.context_seconds + sum(job.answer_seconds) for job in jobs) <= 0.05 * 100.001

@@ -58,7 +58,7 @@ async def skipped(stage):
 
 @pytest.fixture
 async def stage(tmp_path: Path, provider: Provider, request: pytest.FixtureRequest) -> AsyncIterator[EgressCalls]:
-    """A gate with a cache. A test's parameter holds further arguments."""
+    """A gate with a cache. A test's parameter contains further arguments."""
     gate = EgressGate(tmp_path, provider.port, "--cache", *getattr(request, "param", ()))
     gate.process.start()
     try:

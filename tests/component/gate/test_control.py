@@ -40,7 +40,7 @@ async def test_control_traffic_passes_unchanged_and_work_waits(
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS):
         large = "x" * 200_000
         call = {"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": large}
-        server.back = server.waits  # one call holds the worker, so its kind is not quick
+        server.back = server.waits  # one call uses the worker, so its kind is not quick
         busy = asyncio.create_task(http_client.post(f"{gate.url}/back", json=call))
         await eventually(lambda: server.running == 1)
         del server.back
@@ -58,7 +58,7 @@ async def test_control_traffic_passes_unchanged_and_work_waits(
     await metric(http_client, gate, 'agent_requests_total{status="success"}', 3)
 
 
-async def test_a_websocket_holds_a_worker_only_while_it_is_active(
+async def test_a_websocket_uses_a_worker_only_while_it_is_active(
     gate: Gate, server: Server, http_client: ClientSession
 ) -> None:
     async with asyncio.timeout(WAIT_TIMEOUT_SECONDS), http_client.ws_connect(f"{gate.url}/chat") as socket:

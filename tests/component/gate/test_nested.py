@@ -58,7 +58,7 @@ async def start(stack: AsyncExitStack, session: ClientSession, directory: Path, 
 
 
 @pytest.mark.clock("real")
-async def test_parents_that_hold_all_workers_finish_and_long_runs_keep_the_limit(
+async def test_parents_that_use_all_workers_finish_and_long_runs_keep_the_limit(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> None:
     async def post(url: str) -> int:

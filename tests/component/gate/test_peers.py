@@ -192,7 +192,7 @@ async def test_a_pod_that_fails_its_readiness_probe_gets_no_run(stage: PeerGates
 
 
 @pytest.mark.clock("real")
-async def test_a_frozen_peer_holds_back_no_run(stage: PeerGates) -> None:
+async def test_a_frozen_peer_delays_no_run(stage: PeerGates) -> None:
     a, b, c = await stage.group("abc")
     await a.occupy()
     b.signal(signal.SIGSTOP)

@@ -22,7 +22,7 @@ QUEUE = "agent_queue_depth"
 
 @pytest.fixture
 async def stage(tmp_path, provider, request):
-    """A gate with one run in flight. A test's parameter holds further arguments."""
+    """A gate with one run in flight. A test's parameter contains further arguments."""
     (tmp_path / "tuning.json").write_text(json.dumps({"generation": 1, "circuitBreaker": {"minimumNumberOfCalls": 1}}))
     gate, agent = EgressGate(tmp_path, provider.port, *always_runs("fails"), *getattr(request, "param", ())), Server()
     await agent.start(gate.agent_port)

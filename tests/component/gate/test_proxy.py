@@ -82,7 +82,7 @@ async def test_runs_are_limited_queued_and_rejected(gate: Gate, server: Server, 
 
 @pytest.mark.parametrize("gate", [ONE_WORKER], indirect=True, ids=["one_worker"])
 @pytest.mark.usefixtures("http_client")  # it waits for the gate
-async def test_the_default_queue_holds_a_burst_of_short_runs(gate: Gate, server: Server) -> None:
+async def test_the_default_queue_takes_a_burst_of_short_runs(gate: Gate, server: Server) -> None:
     async with ClientSession(connector=TCPConnector(limit=0)) as client:
 
         async def run(path: str) -> int:

@@ -1,4 +1,4 @@
-"""In a real gate, only runs wait for a worker, and only work holds one."""
+"""In a real gate, only runs wait for a worker, and only work uses one."""
 
 # ruff: noqa: F811 - test parameters have the names of the imported fixtures
 from __future__ import annotations
@@ -87,7 +87,7 @@ async def test_a_drain_waits_for_an_upload_without_a_worker_but_not_for_an_aband
     assert ((await upload).text, await drained) == ("POST halfrest", "drained\n")
 
 
-async def test_a_subscription_holds_a_worker_only_while_it_sends_results(stage: PeerGates) -> None:
+async def test_a_subscription_uses_a_worker_only_while_it_sends_results(stage: PeerGates) -> None:
     async def graphql(request: web.Request) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "multipart/mixed; boundary=graphql"})
         await response.prepare(request)

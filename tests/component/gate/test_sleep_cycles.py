@@ -126,14 +126,14 @@ async def test_no_request_is_lost_or_repeated(stage, tmp_path):  # noqa: F811
 
 
 @pytest.mark.clock("real")
-async def test_a_killed_standby_fails_only_the_requests_that_it_held(stage, tmp_path):  # noqa: F811
+async def test_a_killed_standby_fails_only_the_parked_requests(stage, tmp_path):  # noqa: F811
     service = Service(0, tmp_path, stage.client)
     try:
         killed = await service.start_standby()
-        held = asyncio.gather(service.send(0), service.send(1))
+        parked = asyncio.gather(service.send(0), service.send(1))
         await killed.reports(lambda report: report.runs == 2)
         killed.process.kill()
-        await asyncio.gather(held, service.leave(killed))
+        await asyncio.gather(parked, service.leave(killed))
         standby = await service.start_standby()
         later = asyncio.create_task(service.send(2))
         await standby.reports(lambda report: report.runs == 1)

@@ -34,7 +34,7 @@ QUIET = [
 ]
 
 
-async def test_requests_of_every_kind_are_held_and_handed_over(standby, pod):
+async def test_requests_of_every_kind_are_parked_and_handed_over(standby, pod):
     await asleep(standby)
     client, upload = standby.client, bytes(3_000_000)
     run = asyncio.create_task(standby.request("/threads/4f9c2a/run?key=secret", data="hello"))
@@ -84,7 +84,7 @@ async def test_quiet_requests_are_answered_and_wake_nothing(standby):
     await asleep(standby)
     for method, path, options, status in QUIET:
         assert (await standby.request(path, method, **options))[0] == status, path
-    assert await standby.held() == Report()
+    assert await standby.parked() == Report()
 
 
 @pytest.mark.parametrize(
@@ -149,13 +149,13 @@ async def test_a_gate_is_not_idle_with_a_run_a_socket_a_session_or_a_job(pod, st
 
 
 @pytest.mark.parametrize("standby", [("--max-hold-seconds=3", "--queue-size=2")], indirect=True)
-async def test_the_hold_is_limited_in_time_and_count(standby):
+async def test_parking_is_limited_in_time_and_count(standby):
     await asleep(standby)
-    held = asyncio.gather(standby.request("/a"), standby.request("/b"))
+    parked = asyncio.gather(standby.request("/a"), standby.request("/b"))
     await standby.reports(lambda report: report.runs == 2)
     status, text, headers = await standby.request("/c")
     assert (status, headers["Retry-After"], "too many requests" in text) == (503, "5", True)
-    for status, text, headers in await held:
+    for status, text, headers in await parked:
         assert (status, headers["Retry-After"], "no pod of the service has started" in text) == (503, "5", True)
     assert (await standby.request("/health", "GET"))[0] == 503
 
@@ -171,15 +171,15 @@ async def test_health_checks_fail_while_the_operator_reports_a_failed_wake(stand
 
 
 @pytest.mark.parametrize("standby", [("--memory-limit=64", "--queue-size=10000")], indirect=True)
-async def test_the_hold_is_limited_in_bytes(standby):
+async def test_parking_is_limited_in_bytes(standby):
     await asleep(standby)
-    held = [asyncio.create_task(standby.request("/a", headers={"X-Large": "x" * 60_000})) for _ in range(150)]
-    done, _ = await asyncio.wait(held, return_when=asyncio.FIRST_COMPLETED)
+    parked = [asyncio.create_task(standby.request("/a", headers={"X-Large": "x" * 60_000})) for _ in range(150)]
+    done, _ = await asyncio.wait(parked, return_when=asyncio.FIRST_COMPLETED)
     status, text, _ = done.pop().result()
     assert (status, "low on memory" in text) == (503, True)
-    for each in held:
+    for each in parked:
         each.cancel()
-    await asyncio.gather(*held, return_exceptions=True)
+    await asyncio.gather(*parked, return_exceptions=True)
 
 
 @pytest.mark.parametrize("size", [10, 1_000_000])
@@ -199,7 +199,7 @@ async def test_it_gets_traffic_only_after_it_has_reached_a_gate(standby, pod):
     await until(standby.client, f"{standby.admin_url}/readyz", 503)
     standby.name(pod)
     await standby.ready()
-    assert await standby.held() == Report()
+    assert await standby.parked() == Report()
 
 
 @pytest.mark.clock("real")
@@ -217,7 +217,7 @@ async def test_a_request_waits_if_the_listed_pod_is_gone_but_is_never_sent_twice
     await eventually(lambda: new.agent.count("/busy"))
     new.process.kill()
     assert (await cut)[0] == 502
-    assert await standby.held() == Report()
+    assert await standby.parked() == Report()
 
 
 async def test_a_burst_is_spread_over_the_pods_that_start_for_it(standby, stage):
@@ -243,7 +243,7 @@ async def test_gates_with_a_shared_queue_meet_the_standby_without_waking_or_usin
     await pod.reaches(READY, 1)
     for number in range(10):
         assert (await pod.request("/who", headers={"X-Session": str(number)})).text == "a"
-    assert await standby.held() == Report()
+    assert await standby.parked() == Report()
 
 
 @pytest.fixture
@@ -311,4 +311,4 @@ async def test_an_evicted_standby_stops_waiting_if_the_operator_dismisses_it(wit
 async def test_the_check_of_another_standby_wakes_nothing(standby):
     await asleep(standby)
     status, _, headers = await standby.request(CHECK_PATH, CHECK_METHOD)
-    assert (status, CHECK_HEADER in headers, await standby.held()) == (404, False, Report())
+    assert (status, CHECK_HEADER in headers, await standby.parked()) == (404, False, Report())

@@ -21,8 +21,8 @@ from tests.support.controller.stage import RATES, Stage
 
 CONTAINER = {"name": "agent", "image": "agent:1", "ports": [{"name": "http", "containerPort": 8000}]}
 TEMPLATE = {"metadata": {"labels": {"app": "bot"}}, "spec": {"containers": [CONTAINER]}}
-IDLE_SECONDS, HOLD_SECONDS = 10, 3600
-"""With a long hold, a pod is overdue only when a test says so."""
+IDLE_SECONDS, PARK_SECONDS = 10, 3600
+"""Requests stay parked for so long that a pod is overdue only when a test says so."""
 
 
 def version(image, *, is_broken=False):
@@ -59,7 +59,7 @@ class Sleeper:
         self.path = AGENT_DEPLOYMENTS.path(stage.namespace, "one")
         self.deployment_path = DEPLOYMENTS.path(stage.namespace, "one")
         self.spec = {
-            "gate": {"sleep": {"idleSeconds": IDLE_SECONDS, "maxHoldSeconds": HOLD_SECONDS}} if least == 0 else {},
+            "gate": {"sleep": {"idleSeconds": IDLE_SECONDS, "maxHoldSeconds": PARK_SECONDS}} if least == 0 else {},
             "signals": {"windowSeconds": 60},
             "tuning": {"intervalSeconds": 5, "replicas": {"min": least, "max": 3}, "workers": {"mode": "Off"}},
         }

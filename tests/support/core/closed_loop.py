@@ -279,14 +279,14 @@ class Service:
 
     def _use_memory(self, pod: Replica) -> None:
         agent = self.agent
-        held = agent.memory(pod) if agent.memory else agent.base + agent.per_run * len(pod.running)
-        if held > agent.limit:
+        used = agent.memory(pod) if agent.memory else agent.base + agent.per_run * len(pod.running)
+        if used > agent.limit:
             self._lose(pod, "killed")
             self.kills.append(self.now)
-            pod.killed, pod.ready, pod.was_ready, held = self.now, self.now + 15, True, agent.base
+            pod.killed, pod.ready, pod.was_ready, used = self.now, self.now + 15, True, agent.base
             pod.peak_runs = pod.served = 0
         if self.now >= pod.next_sample:
-            pod.sampled_mib = held
+            pod.sampled_mib = used
             pod.next_sample = self.now + (self.memory_lag and self.memory_lag * self._chance.uniform(0.67, 1.33))
 
     def _shared_speed(self) -> float:
@@ -347,14 +347,14 @@ class Service:
     def _scrape(self) -> None:
         self._next_scrape += self.scrape
         up = [pod for pod in self.pods if pod.ready <= self.now or pod.was_ready]
-        held, runs = [pod.sampled_mib * MIB for pod in up] or [0.0], [len(pod.running) for pod in up] or [0]
+        used, runs = [pod.sampled_mib * MIB for pod in up] or [0.0], [len(pod.running) for pod in up] or [0]
         gauges = {
             "inFlight": sum(runs),
             "inFlightMax": max(runs),
             "queueDepth": sum(len(pod.queue) for pod in up),
             "workerLimit": self.workers,
-            "memoryMaxBytes": max(held),
-            "memoryMeanBytes": fmean(held),
+            "memoryMaxBytes": max(used),
+            "memoryMeanBytes": fmean(used),
             **dict.fromkeys(("podsReporting", "targets", "targetsUp"), len(up)),
             **dict.fromkeys(("cacheBytes", "breakerState", "rejectedBreakerRate", "upstreamCallRate"), 0),
             **dict.fromkeys(("upstream429Rate", "upstream5xxRate", "upstreamTimeoutRate"), 0),
@@ -423,7 +423,7 @@ class Service:
 
     def _pod_memory(self) -> tuple[PodMemory, ...] | None:
         def lowest(pod: Replica, until: float) -> float | None:
-            return min((held * MIB for at, held in pod.scraped_mib if until - 60 < at <= until), default=None)
+            return min((used * MIB for at, used in pod.scraped_mib if until - 60 < at <= until), default=None)
 
         now, lookback = self.now, pod_memory_lookback(self.policy, self.state)
         if lookback is None:

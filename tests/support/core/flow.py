@@ -61,7 +61,7 @@ class Flow:
         pods = self.target.ready_replicas
         slots = self.workers * max(pods, 1)
         busy = min(self.work, slots)
-        held = BASE_BYTES + RUN_BYTES * busy / max(pods, 1)
+        used = BASE_BYTES + RUN_BYTES * busy / max(pods, 1)
         wait = max(self.work - slots, 0.0) * self.service_seconds / slots
         return observe(
             self.now,
@@ -71,8 +71,8 @@ class Flow:
             queue_wait=wait,
             worker_limit=float(self.workers),
             service_time=self.service_seconds,
-            memory_max_bytes=held,
-            memory_mean_bytes=held,
+            memory_max_bytes=used,
+            memory_mean_bytes=used,
             cache_bytes=0.0,
             upstream_call_rate=self._rate(60),
             pods_reporting=float(pods),

@@ -30,11 +30,11 @@ def aging(
 ) -> Service:
     """Return a service whose pods use `memory` MiB at an age in seconds, plus `per_run` MiB for each run."""
 
-    def held(pod: Replica) -> float:
+    def used(pod: Replica) -> float:
         return memory(service.now - max(pod.created, pod.killed or 0.0, 0.0)) + per_run * len(pod.running)
 
     spec = {"tuning": {"replicas": {"min": pods, "max": 20}}, **spec}
-    service = Service(Agent(memory=held), spec, rate=rate, pods=pods, seed=seed, step=step, memory_lag=15.0)
+    service = Service(Agent(memory=used), spec, rate=rate, pods=pods, seed=seed, step=step, memory_lag=15.0)
     return service
 
 

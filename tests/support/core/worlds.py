@@ -41,7 +41,7 @@ POLICY = Policy(
         failure_rate_threshold_percent=Range(20, 80, 50), wait_duration_in_open_state_seconds=Range(5, 300, 30)
     ),
 )
-NO_HOLD = Behavior(scale_up=ScalingRules(), scale_down=ScalingRules(stabilization_window_seconds=0))
+NO_STABILIZATION = Behavior(scale_up=ScalingRules(), scale_down=ScalingRules(stabilization_window_seconds=0))
 TARGET = Target(replicas=2, ready_replicas=2, memory_limit_bytes=1024 * MEBIBYTE)
 SPIKE: dict[str, Any] = {"in_flight": 8.0, "in_flight_max": 4.0, "queue_depth": 16.0, "request_rate_60": 8.0}
 FLOOD: dict[str, Any] = SPIKE | {"queue_depth": 200.0}
@@ -64,9 +64,9 @@ HAS_SHOWN_RUNS = ControllerState(has_seen_run=True)
 """A service without a floor. The requests of `observe` are too quick to end one."""
 
 
-def without_hold(policy: Policy = POLICY) -> Policy:
+def without_stabilization(policy: Policy = POLICY) -> Policy:
     """Return the policy without any delay of scale-in."""
-    return replace(policy, replicas=replace(policy.replicas, behavior=NO_HOLD))
+    return replace(policy, replicas=replace(policy.replicas, behavior=NO_STABILIZATION))
 
 
 def observe(now: float = START, **values: float | Health) -> Observation:

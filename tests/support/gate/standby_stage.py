@@ -47,7 +47,7 @@ class Standby:
         async with self.client.get(f"{self.admin_url}/wake", params=params) as response:
             return Report.decode(await response.read())
 
-    async def held(self):
+    async def parked(self):
         """Return the report without the list of pods."""
         return replace(await self.report(), backends="")
 

@@ -180,7 +180,7 @@ def test_a_drain_waits_for_an_answer_whose_end_it_has_not_seen(case: str, compre
 
 @pytest.mark.parametrize("compresses", [False, True])
 @pytest.mark.parametrize("case", IDLE)
-def test_an_idle_socket_holds_no_drain(case: str, compresses: bool) -> None:
+def test_an_idle_socket_delays_no_drain(case: str, compresses: bool) -> None:
     pod = Pod()
     Chat(pod, compresses=compresses).play(*IDLE[case], 15)
     assert drain_seconds(pod) == 0
@@ -336,7 +336,7 @@ def test_the_state_of_a_polled_job(body: object, has_ended: bool | None) -> None
     assert jobs.poll_shows_end(json.dumps(body).encode()) is has_ended
 
 
-def test_a_canceled_run_of_langgraph_holds_no_drain() -> None:
+def test_a_canceled_run_of_langgraph_delays_no_drain() -> None:
     pod = Pod()
     created = {"run_id": "r1", "assistant_id": "agent", "status": "pending"}
     pod.finish(pod.open("/threads/t1/runs", run=True), 200, created)
@@ -354,7 +354,7 @@ def test_a_provider_call_without_a_request_shows_a_job_and_renews_it() -> None:
     assert drain_seconds(pod) == 570
 
 
-def test_a_run_whose_client_has_given_up_holds_a_drain_only_briefly() -> None:
+def test_a_run_whose_client_has_given_up_delays_a_drain_only_briefly() -> None:
     pod = Pod()
     pod.leave(pod.open("/run", run=True))
     with pod.work.provider_call():

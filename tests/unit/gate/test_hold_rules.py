@@ -11,13 +11,13 @@ from agentscaler_gate.egress.early_failure import SUSPENDED_SECONDS, EarlyFailur
 from agentscaler_gate.egress.rate_limit import BRIEF_HOLD_SECONDS, MAX_BLOCKED_HOLD_SECONDS, RateLimits
 from agentscaler_gate.egress.retry_budget import FREE_RETRIES, MAX_TOKENS, RetryBudget, Turn
 from agentscaler_gate.provider_wait.cutoffs import RATE_LIMIT_SECONDS
-from agentscaler_gate.provider_wait.holding import (
+from agentscaler_gate.provider_wait.ramp import RAMP_RUNS_PER_SECOND, RAMP_SECONDS
+from agentscaler_gate.provider_wait.start_rules import (
     CROWDED_START_EVERY_SECONDS,
     EXEMPT_SECONDS,
     START_EVERY_SECONDS,
     ProviderWait,
 )
-from agentscaler_gate.provider_wait.ramp import RAMP_RUNS_PER_SECOND, RAMP_SECONDS
 from agentscaler_gate.work.patience import Patience
 from agentscaler_runtime import CircuitOpenError, RejectedError, RejectReason, Runtime, Settings, WorkerSettings
 from agentscaler_runtime.run_queue import Admission

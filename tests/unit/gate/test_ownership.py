@@ -131,14 +131,14 @@ def locator_of(tasks, sessions, results):
 
 
 async def test_a_session_gets_no_owner_while_a_peer_is_in_doubt(tasks, monkeypatch):
-    monkeypatch.setattr(locator, "HOLD_SECONDS", 0.3)
+    monkeypatch.setattr(locator, "WAIT_SECONDS", 0.3)
     sessions = table()
     found, network = locator_of(tasks, sessions, {A: Failure.SILENT, B: Reply(B.host, accepting=True)})
     [session] = sessions.named_in({"x-chat": "1"})
     with pytest.raises(OwnerSilentError):
         await found.locate(session)
     assert await found.locate(handle_key("task")) is None
-    monkeypatch.setattr(locator, "HOLD_SECONDS", 60)
+    monkeypatch.setattr(locator, "WAIT_SECONDS", 60)
     waiting = asyncio.create_task(found.locate(session))
     await asyncio.sleep(0.05)
     network.results[A] = Reply(A.host, owns=True)

@@ -123,7 +123,7 @@ def test_a_new_pod_records_only_the_time_of_work(script: Script, closes_at: floa
     assert pod.runs == runs
 
 
-def test_an_acknowledged_turn_is_one_run_and_holds_no_worker_while_it_is_silent() -> None:
+def test_an_acknowledged_turn_is_one_run_and_uses_no_worker_while_it_is_silent() -> None:
     async def scenario() -> None:
         pod = Pod()
         await pod.learn()

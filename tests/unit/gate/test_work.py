@@ -234,7 +234,7 @@ def test_polling_sessions_are_bounded_and_unknown_ones_are_not_work() -> None:
     assert (pod.after(UNSEEN_SECONDS - 1), pod.after(1)) == (MAX_SESSIONS, 0)
 
 
-def test_unanswered_heartbeats_and_long_polls_do_not_hold_a_drain_forever() -> None:
+def test_unanswered_heartbeats_and_long_polls_do_not_delay_a_drain_forever() -> None:
     pod = Pod()
     pod.open("/socket.io/?transport=polling")
     activity = SocketActivity(lambda: pod.now)

@@ -110,7 +110,7 @@ def test_too_many_pods_keep_a_second_standard_deviation() -> None:
 
 def test_a_burst_gets_workers_for_its_arrivals_and_its_backlog() -> None:
     usual, rate, seconds = numbers("the arrivals jump from # to # runs per second, and runs take # seconds")
-    running, queued, start_seconds = numbers("The pods hold #, and # are queued. New pods take # seconds")
+    running, queued, start_seconds = numbers("The pods have #, and # are queued. New pods take # seconds")
     (sustained,), (planned,) = numbers("That makes # runs"), numbers("The operator plans for # runs, or")
     loop = Loop(POLICY, replace(TARGET, replicas=8, ready_replicas=8), ControllerState(startup=Startup(start_seconds)))
     rates = {"request_rate_60": usual, "arrival_rate_60": usual, "service_time": seconds}

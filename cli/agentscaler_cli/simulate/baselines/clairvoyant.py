@@ -30,7 +30,7 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
     and failures are ignored.
     """
     seconds = int(np.ceil(workload.duration_seconds))
-    arrival, service = workload.requests["arrival"], workload.held_seconds(model)
+    arrival, service = workload.requests["arrival"], workload.busy_seconds(model)
     load = np.zeros(seconds)
     in_service(arrival, service, load)
     max_late = int(LATE_SHARE * len(arrival))
@@ -42,7 +42,7 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
 
         def billed(factor: float, smooth: Floats = smooth) -> float:
             need = np.maximum(np.ceil(smooth * factor / model.parallel_runs - 1e-9), 1).astype(np.int64)
-            ordered = _held(need)
+            ordered = _highest_ahead(need)
             pods = (_ready(ordered, first), ordered, np.zeros(seconds + 2, np.int64), model.parallel_runs)
             return pool_late(arrival, service, pods, limits, max_late)[1] / 3600
 
@@ -65,7 +65,7 @@ def clairvoyant_hours(workload: Workload, model: ServiceModel) -> float:
 def static_replicas(workload: Workload, model: ServiceModel) -> int:
     """Return the smallest constant replica count with at most 1 % late requests."""
     seconds = int(np.ceil(workload.duration_seconds))
-    arrival, service = workload.requests["arrival"], workload.held_seconds(model)
+    arrival, service = workload.requests["arrival"], workload.busy_seconds(model)
     max_late = int(LATE_SHARE * len(arrival))
     limits = (model.late_after_seconds, model.queue_timeout_seconds)
 
@@ -92,11 +92,11 @@ def _centred_mean(load: Floats, window: int) -> Floats:
     return np.asarray((sums[high] - sums[low]) / (high - low))
 
 
-def _held(need: Ints) -> Ints:
+def _highest_ahead(need: Ints) -> Ints:
     """Return the billed pods: the maximum need over the next startup time."""
     padded = np.concatenate([need, np.full(START_UP_SECONDS, need[-1])])
-    held: Ints = np.lib.stride_tricks.sliding_window_view(padded, START_UP_SECONDS + 1).max(axis=1)
-    return held
+    highest: Ints = np.lib.stride_tricks.sliding_window_view(padded, START_UP_SECONDS + 1).max(axis=1)
+    return highest
 
 
 def _ready(ordered: Ints, first: int) -> Ints:

@@ -23,7 +23,7 @@ class Tolerance:
     down: float = 0.1
     up: float = 0.1
 
-    def holds(self, ratio: float) -> bool:
+    def covers(self, ratio: float) -> bool:
         """Return whether the ratio is within the tolerance."""
         return 1.0 - self.down <= ratio <= 1.0 + self.up
 
@@ -119,7 +119,7 @@ def per_pod_replicas(
     ratio = compared / target
     count = len(usage.ready) if usage.ready_count is None else usage.ready_count
     if not usage.missing and not (usage.unready and ratio > 1.0):
-        return (current if tolerance.holds(ratio) else ceil(ratio * count)), compared
+        return (current if tolerance.covers(ratio) else ceil(ratio * count)), compared
     values, requests = list(usage.ready), list(usage.requests)
     if ratio < 1.0:
         full = max(100, target)
@@ -130,7 +130,7 @@ def per_pod_replicas(
     if usage.requests:
         requests += [*usage.missing, *usage.unready][:added]
     again = _compared(values, requests) / target
-    if tolerance.holds(again) or (ratio < 1.0 < again) or (again < 1.0 < ratio):
+    if tolerance.covers(again) or (ratio < 1.0 < again) or (again < 1.0 < ratio):
         return current, compared
     wanted = ceil(again * len(values))
     wrong_way = (again < 1.0 and wanted > current) or (again > 1.0 and wanted < current)
@@ -144,7 +144,7 @@ def value_replicas(
     ratio = value / target
     if current == 0:
         return ceil(ratio), value
-    return (current if tolerance.holds(ratio) else ceil(ratio * ready)), value
+    return (current if tolerance.covers(ratio) else ceil(ratio * ready)), value
 
 
 def average_value_replicas(
@@ -153,7 +153,7 @@ def average_value_replicas(
     """Return the replicas for a target of type AverageValue, as KEDA uses, and the value per replica."""
     if status_replicas == 0:
         return ceil(value / target), 0
-    near = tolerance.holds(value / (target * status_replicas))
+    near = tolerance.covers(value / (target * status_replicas))
     return (status_replicas if near else ceil(value / target)), ceil(value / status_replicas)
 
 

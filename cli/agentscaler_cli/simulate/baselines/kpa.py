@@ -26,7 +26,7 @@ class Highest:
 
     def record(self, tick: int, value: int, span: int) -> int:
         """Add a value, and return the maximum of those less than `span` ticks old."""
-        self._values = [(at, held) for at, held in self._values if tick - at < span and held > value]
+        self._values = [(at, kept) for at, kept in self._values if tick - at < span and kept > value]
         self._values.append((tick, value))
         return self._values[0][1]
 
@@ -56,7 +56,7 @@ class Decider:
     reachable: bool = True
     panic_since: float | None = None
     panic_pods: int = 0
-    _held: Highest = field(default_factory=Highest)
+    _highest: Highest = field(default_factory=Highest)
 
     def begin(self, ready: int, now: float) -> None:
         """Start with this many ready pods. With more than one, start in panic mode so that a restart removes none."""
@@ -82,7 +82,7 @@ class Decider:
             wanted = self.panic_pods
         if not (self.reachable and self.delay_seconds > 0):
             return wanted
-        return self._held.record(floor(now / TICK_SECONDS), wanted, ceil(self.delay_seconds / TICK_SECONDS))
+        return self._highest.record(floor(now / TICK_SECONDS), wanted, ceil(self.delay_seconds / TICK_SECONDS))
 
 
 @dataclass

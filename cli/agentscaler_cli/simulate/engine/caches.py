@@ -6,7 +6,7 @@ from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.state import State
 
-NOT_HELD = -1
+NOT_CACHED = -1
 
 
 @compiled
@@ -16,12 +16,12 @@ def has_cache(state: State, pod: int) -> bool:
 
 
 @compiled
-def holds(state: State, pod: int, request: int) -> bool:
+def is_cached(state: State, pod: int, request: int) -> bool:
     """Return whether the pod caches the first item of the request."""
     first = state.item_offsets[request]
     if not has_cache(state, pod) or first == state.item_offsets[request + 1]:
         return False
-    return bool(state.older[pod, state.items[first]] != NOT_HELD)
+    return bool(state.older[pod, state.items[first]] != NOT_CACHED)
 
 
 @compiled
@@ -32,7 +32,7 @@ def clear_cache(state: State, pod: int) -> None:
         return
     end = state.newer.shape[1] - 1
     for item in range(end):
-        state.older[pod, item] = NOT_HELD
+        state.older[pod, item] = NOT_CACHED
     state.older[pod, end] = end
     state.newer[pod, end] = end
 
@@ -43,7 +43,7 @@ def _take_out(state: State, pod: int, item: int) -> None:
     newer = state.newer[pod, item]
     state.newer[pod, older] = newer
     state.older[pod, newer] = older
-    state.older[pod, item] = NOT_HELD
+    state.older[pod, item] = NOT_CACHED
     state.pods[pod, layout.CACHE_MB] -= state.constants[layout.ITEM_MB]
 
 
@@ -71,11 +71,11 @@ def look_up(state: State, pod: int, request: int) -> float:
     spared = 0.0
     for at in range(state.item_offsets[request], state.item_offsets[request + 1]):
         item = state.items[at]
-        held = state.older[pod, item] != NOT_HELD
-        leading = leading and held
+        cached = state.older[pod, item] != NOT_CACHED
+        leading = leading and cached
         if leading:
             spared += state.item_tokens[request]
-        if held:
+        if cached:
             _take_out(state, pod, item)
             state.counters[pod, layout.CACHE_HITS] += 1
         else:

@@ -110,7 +110,7 @@ def _interpreted(value: Any, namespaces: dict[str, dict[str, Any]]) -> Any:
     """Return a plain Python copy of a compiled function, and any other value as it is.
 
     The function that numba keeps as `py_func` still calls compiled functions through its module's globals. The copy
-    therefore gets its own globals, which hold copies of those functions.
+    therefore gets its own globals, which contain copies of those functions.
 
     Args:
         value: A global of a module of the kernel.

@@ -18,7 +18,7 @@ def pool_late(
 
     Args:
         arrival: sorted arrival times.
-        service: how long each request holds a worker.
+        service: how long each request uses a worker.
         pods: ready pods and billed pods in each second, a zeroed scratch array (two longer), and workers per pod.
         limits: the waits in seconds after which a request is late, and after which it times out.
         max_late: the number of late requests at which to stop.

@@ -216,9 +216,9 @@ def scrape(state: State, now: float) -> None:
             serving += runs
             serving_pods += 1
         fullest = max(fullest, runs)
-        held = reported_memory(state, pod)
-        memory += held
-        worst = max(worst, held)
+        used = reported_memory(state, pod)
+        memory += used
+        worst = max(worst, used)
         cache = max(cache, state.pods[pod, layout.CACHE_MB])
         worst_breaker = max(worst_breaker, breaker_state(state, pod, now))
         accepted = min(accepted, accepted_concurrency(state, pod, now))

@@ -62,7 +62,7 @@ def next_overdue(state: State, pod: int) -> float:
 
 
 @compiled
-def _holds_long_run(state: State, queue: int) -> bool:
+def _has_long_run(state: State, queue: int) -> bool:
     request = state.queue_head[queue]
     for _ in range(state.queue_length[queue]):
         if not may_use_lane(state, request):
@@ -82,7 +82,7 @@ def treatment(state: State, pod: int, now: float) -> int:
             calls += 1
             overdue += overdue_at(state, request) <= now
     has_long = (
-        calls < state.pod_ints[pod, layout.BUSY] or _holds_long_run(state, pod) or _holds_long_run(state, layout.SHARED)
+        calls < state.pod_ints[pod, layout.BUSY] or _has_long_run(state, pod) or _has_long_run(state, layout.SHARED)
     )
     if not has_long or state.pod_ints[pod, layout.BUSY] >= layout.MAX_WORKERS:
         return AS_RUN

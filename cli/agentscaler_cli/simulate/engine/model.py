@@ -220,7 +220,7 @@ class ServiceModel:
     """Quick calls that a gate passes at a time beside its workers. 0: every quick call is a run."""
     resource: Resource = Resource.CPU
     resource_share: float = 0.0
-    """Share of its duration for which a single run holds `resource`. Runs slow down gradually as it gets busy."""
+    """Share of its duration for which a single run uses `resource`. Runs slow down gradually as it gets busy."""
     has_probe: bool = False
     """Whether an HTTP readiness probe passes through the gate."""
     probes_use_pool: bool = False
@@ -232,7 +232,7 @@ class ServiceModel:
     """A new pod runs at this speed for this time after it becomes ready."""
     queue_size: float = inf
     """Queued runs per pod above which new ones are rejected. Like the gate's default, it grows if runs are short.
-    A shared queue holds that many for each ready pod."""
+    A shared queue takes that many for each ready pod."""
     usable_cores: float = inf
     """Cores that the agent can use, whatever its CPU limit: 1 for a single Python or Node.js process."""
     timeout_seconds: float = inf
@@ -261,7 +261,7 @@ class ServiceModel:
         return self.timeout_seconds if self.timeout_seconds < inf else self.give_up_after_seconds
 
     def with_memory(self, base_mb: float, run_mb: float) -> ServiceModel:
-        """Return a model whose runs each hold `run_mb`, without peaks. With `run_mb=0` the heap is fixed."""
+        """Return a model whose runs each use `run_mb`, without peaks. With `run_mb=0` the heap is fixed."""
         return replace(self, base_mb=base_mb, run_mb=run_mb, typical_max_mb=run_mb, heavy_max_mb=run_mb)
 
     def with_cpu(self, run_cores: float) -> ServiceModel:
@@ -327,7 +327,7 @@ class Variant:
     cache_item_mb: float = 0.065536
     """One block of 512 tokens of a prompt (64 KiB), or one session."""
     sticky: bool = False
-    """A run goes to the pod that holds its session or its first block, if that has a free worker."""
+    """A run goes to the pod that has its session or its first block, if that has a free worker."""
     calls_per_minute: float = inf
     """The provider's rate limit. Calls beyond it get a 429 response."""
     tokens_per_minute: float = inf

@@ -17,7 +17,7 @@ REFUSAL_SECONDS = 0.01
 CONVINCING_REFUSALS = 4
 REFUSAL_MEMORY_SECONDS = 600.0
 QUEUE_SECONDS, QUEUE_GROWTH = 30.0, 10.0
-"""As in the gate, a queue also holds the runs that start in this time, up to this multiple of its size."""
+"""As in the gate, a queue also takes the runs that start in this time, up to this multiple of its size."""
 
 
 @compiled

@@ -6,7 +6,7 @@ import numpy as np
 
 from agentscaler_cli.simulate.engine import state as layout
 from agentscaler_cli.simulate.engine.breaker import admits
-from agentscaler_cli.simulate.engine.caches import holds
+from agentscaler_cli.simulate.engine.caches import is_cached
 from agentscaler_cli.simulate.engine.compiled import compiled
 from agentscaler_cli.simulate.engine.draws import next_draw, pod_draw, request_draw
 from agentscaler_cli.simulate.engine.lane import runs_in
@@ -133,7 +133,7 @@ def _session_pod(state: State, default: int, request: int, now: float) -> int:
     for position in range(state.ints[layout.LIVE]):
         pod = state.live[position]
         free = state.pod_ints[pod, layout.STATUS] == layout.READY and runs_in(state, pod) < state.ints[layout.WORKERS]
-        if free and holds(state, pod, request) and admits(state, pod, now):
+        if free and is_cached(state, pod, request) and admits(state, pod, now):
             return int(pod)
     return default
 

@@ -68,12 +68,12 @@ def _thread_wait(state: State, pod: int) -> float:
         if free_after[0] >= SCRAPE_TIMEOUT_SECONDS:
             break
         if state.world[layout.NOW] + free_after[0] < state.arrival[request] + patience:
-            heapreplace(free_after, free_after[0] + _held_seconds(state, request) / speed)
+            heapreplace(free_after, free_after[0] + _busy_seconds(state, request) / speed)
     return free_after[0] if free_after[0] < SCRAPE_TIMEOUT_SECONDS else inf
 
 
-def _held_seconds(state: State, request: int) -> float:
-    """Return how long the request will hold its thread, if the provider stays as it was at its arrival."""
+def _busy_seconds(state: State, request: int) -> float:
+    """Return how long the request will use its thread, if the provider stays as it was at its arrival."""
     if not state.doomed[request]:
         return float(state.service[request])
     return float(state.constants[layout.ERROR_AFTER if state.kind_draw[request] < 0.5 else layout.HANG_AFTER])

@@ -82,8 +82,8 @@ class Workload:
     def __len__(self) -> int:
         return len(self.requests["arrival"])
 
-    def held_seconds(self, model: ServiceModel) -> Floats:
-        """Return how long each request holds its worker if it starts on arrival."""
+    def busy_seconds(self, model: ServiceModel) -> Floats:
+        """Return how long each request uses its worker if it starts on arrival."""
         requests = self.requests
         if len(self.outages.begin) == 0:
             service: Floats = requests["service"]
@@ -95,7 +95,7 @@ class Workload:
         """Return the initial number of ready pods: enough for 1.3 times the load of the first five minutes."""
         until = min(model.first_window_seconds, self.duration_seconds)
         early = self.requests["arrival"] < until
-        offered = float(self.held_seconds(model)[early].sum()) / until
+        offered = float(self.busy_seconds(model)[early].sum()) / until
         return max(1, ceil(model.first_headroom * offered / model.parallel_runs))
 
 
@@ -165,8 +165,8 @@ def _service(trace: Trace, model: ServiceModel, rng: np.random.Generator, calls:
     if trace.input_tokens is not None and trace.output_tokens is not None:
         cached = np.zeros(count) if trace.cached_tokens is None else trace.cached_tokens
         mean = model.call_seconds(trace.input_tokens - cached, cached, trace.output_tokens)
-        held: Floats = mean * np.exp(model.call_sigma * rng.standard_normal(count) - model.call_sigma**2 / 2)
-        return held
+        seconds: Floats = mean * np.exp(model.call_sigma * rng.standard_normal(count) - model.call_sigma**2 / 2)
+        return seconds
     if calls is not None:
         drawn: Floats = np.maximum(rng.choice(calls, count), 0.05)
         return drawn

@@ -67,7 +67,7 @@ def table(titles: Sequence[str], rows: Iterable[Sequence[Cell | str]], *, text: 
     Args:
         titles: The column titles.
         rows: The cells, in the order of the titles.
-        text: Indexes of the columns that hold text. Otherwise, all columns but the first are aligned as numbers.
+        text: Indexes of the columns that contain text. Otherwise, all columns but the first are aligned as numbers.
     """
     head = "".join(f"<th{_class(number in text)}>{escape(title)}</th>" for number, title in enumerate(titles))
     lines = "".join(f"<tr>{''.join(_cell(cell, n in text) for n, cell in enumerate(row))}</tr>" for row in rows)

@@ -44,7 +44,7 @@ def line(
         colour: The color of the line.
         panel: The panel, counted from 1 at the top.
         fill: Whether to fill the area below the line.
-        steps: Whether each value holds until the next one.
+        steps: Whether each value applies until the next one.
         dash: plotly's name of a dash pattern.
         group: Lines of one group are shown and hidden together. Only those with `legend` appear in the legend.
         legend: Whether the line represents its group in the legend.

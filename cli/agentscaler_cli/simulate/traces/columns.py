@@ -1,4 +1,4 @@
-"""Decide which columns of a trace file hold the load, and what their values mean."""
+"""Decide which columns of a trace file contain the load, and what their values mean."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ _SUGGESTIVE = (
     (rf"{_DURATION}_(s|sec|seconds)", Values.SECONDS),
     (rf"{_DURATION}_(ms|milliseconds)", Values.MILLISECONDS),
 )
-"""Names that give the meaning of a column once it is known to hold the load."""
+"""Names that give the meaning of a column once it is known to contain the load."""
 _CONCURRENCY = re.compile(r".*(concurren|in_?flight).*|(active_)?(users|vus)|user_count")
 
 
@@ -69,7 +69,7 @@ class Hints:
 
 @dataclass(frozen=True, slots=True)
 class LoadColumn:
-    """A column that holds the load."""
+    """A column that contains the load."""
 
     key: str
     values: Values
@@ -112,7 +112,7 @@ def _load_keys(table: Table, times: Times, hints: Hints) -> list[str]:
     candidates = [key for key in others if "status" not in key and (len(others) == 1 or _is_numeric(table, key))]
     if len(candidates) > 1:
         remedy = "pass --column NAME, or name that column rps (per second) or requests (per step)"
-        raise table.in_header(f"it is unclear which column holds the load: {table.listed(candidates)}", remedy)
+        raise table.in_header(f"it is unclear which column contains the load: {table.listed(candidates)}", remedy)
     return candidates
 
 

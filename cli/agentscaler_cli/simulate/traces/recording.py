@@ -47,7 +47,7 @@ class Trace:
         name: the file's stem, plus the rate column if the file has several.
         arrivals_seconds: sorted, from 0 up to `duration_seconds`.
         duration_seconds: the length of the recording.
-        service_seconds: how long each request holds a worker, if that was recorded.
+        service_seconds: how long each request uses a worker, if that was recorded.
         input_tokens: tokens of the prompt, including a repeated prefix.
         cached_tokens: prompt tokens that repeat a prefix if the session stays on its replica.
         output_tokens: tokens of the response.
@@ -123,7 +123,7 @@ class Recording:
     """Sentences that tell the user how the file was interpreted."""
 
     def summary(self) -> str:
-        """Say how the file was interpreted, and how much load it holds before scaling."""
+        """Say how the file was interpreted, and how much load it contains before scaling."""
         if self.requests is not None:
             counts, seconds = f"{len(self.requests):,}", self.requests.duration_seconds
             timed = self.requests.service_seconds is not None or (

@@ -56,7 +56,7 @@ def read_times(table: Table, *, ordered: bool = True) -> Times:
         raise table.at(at, f"time {cells[at]} comes after {cells[at - 1]}", f"sort the file by {label}")
     if (span := float(np.ptp(seconds))) > MAX_SECONDS:
         remedy = "shorten the file" + (
-            "" if times.absolute else f", or rename {label} to t_ms if it holds milliseconds"
+            "" if times.absolute else f", or rename {label} to t_ms if it contains milliseconds"
         )
         raise TraceError(
             table.file, None, f"the times span {span / 86_400:.0f} days, more than {MAX_TRACE_DAYS}", remedy
@@ -69,14 +69,14 @@ def _time_key(table: Table) -> str:
         return TIME
     found = [key for key in table.columns if TIME_NAMES.fullmatch(key)]
     if len(found) > 1:
-        problem = f"several columns could hold the time: {table.listed(found)}"
+        problem = f"several columns could contain the time: {table.listed(found)}"
         raise table.in_header(problem, f"keep only one of them, or rename the right one to {TIME}")
     if not found:
         remedy = (
             f"add a column {TIME} with the seconds since the start, or a column time with timestamps, and remove any "
             "title above the header"
         )
-        raise table.in_header(f"none of the columns holds the time: {table.listed()}", remedy)
+        raise table.in_header(f"none of the columns contains the time: {table.listed()}", remedy)
     return found[0]
 
 

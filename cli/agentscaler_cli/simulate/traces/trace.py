@@ -1,6 +1,6 @@
 """Load a trace file. Its format follows from its content and its columns.
 
-A file holds rates or counts in equal time steps, or one row per request, or sessions that have no common clock.
+A file contains rates or counts in equal time steps, or one row per request, or sessions that have no common clock.
 """
 
 from __future__ import annotations
@@ -176,7 +176,7 @@ def _meaning(table: Table, column: LoadColumn) -> str:
 def _reading(table: Table, times: Times, sentences: list[str], used: list[str]) -> str:
     ignored = [key for key in table.columns if key != times.key and key not in used]
     last = [f"Ignored columns: {table.listed(ignored)}."] if ignored else []
-    return " ".join([f"Column {table.label(times.key)} holds {times.form}.", *sentences, *last])
+    return " ".join([f"Column {table.label(times.key)} contains {times.form}.", *sentences, *last])
 
 
 def _sessions(name: str, table: Table) -> Recording:

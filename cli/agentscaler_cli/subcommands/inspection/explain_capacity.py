@@ -107,7 +107,7 @@ def capacity_rows(state: ControllerState, effective: Mapping[str, Any], applied:
 
 def _seen_rows(state: ControllerState) -> Iterator[tuple[str, str]]:
     """Describe the evidence for pods that export only their own metrics."""
-    yield "Capacity", f"unknown; a pod was seen to hold at least {counted(round(state.peak.runs), 'run')}"
+    yield "Capacity", f"unknown; a pod was seen to have at least {counted(round(state.peak.runs), 'run')}"
     if good_rate := state.search.good:
         yield (
             "Served rate",

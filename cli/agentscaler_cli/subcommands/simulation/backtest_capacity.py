@@ -95,17 +95,17 @@ def observed_capacities(history: History, missed: Bools) -> Iterator[Capacity]:
     healthy = busy & ~is_slow & ~is_failing
     peaks = history.busiest_pod[healthy & np.isfinite(history.busiest_pod)]
     if len(peaks):
-        yield Capacity(max(1, ceil(peaks.max())), "the most that one has held without harm", is_observed=True)
+        yield Capacity(max(1, ceil(peaks.max())), "the most that one has had without harm", is_observed=True)
     elif healthy.any() and not _has_waiting_scrapes(history) and not _has_ceiling(history, busy):
         mean = float(runs[healthy].max())
         peak = ceil(mean + PEAK_DEVIATIONS * sqrt(mean))
-        yield Capacity(peak, "the estimated peak that one has held without harm", is_observed=True)
+        yield Capacity(peak, "the estimated peak that one has had without harm", is_observed=True)
 
 
 def hidden_wait(history: History, capacity: Capacity) -> Bools:
     """Return the steps in which runs seem to have waited before the service's timer started.
 
-    A server with a pool of threads starts its timer when a thread takes the request. Its pods then never seem to hold
+    A server with a pool of threads starts its timer when a thread takes the request. Its pods then never seem to have
     more runs than they have threads, and its metrics show neither the wait nor the clients that gave up.
     """
     # Hidden waits would excuse any simulated latency, so they cannot support a capacity that only the history suggests.
@@ -114,9 +114,9 @@ def hidden_wait(history: History, capacity: Capacity) -> Bools:
     runs = _runs_per_pod(history)
     # A scale-in briefly attributes the work of the removed pods to the others.
     has_done_more = np.mean(_completed_work(history) > (1 + WORK_TOLERANCE) * capacity.runs) > CEILING_TIME_SHARE
-    has_held_more = has_done_more or (history.busiest_pod > capacity.runs).any()
-    has_held_more = has_held_more or (runs > capacity.runs / FULL_SHARE).any()
-    was_full = (runs >= FULL_SHARE * capacity.runs) & ~has_held_more
+    has_had_more = has_done_more or (history.busiest_pod > capacity.runs).any()
+    has_had_more = has_had_more or (runs > capacity.runs / FULL_SHARE).any()
+    was_full = (runs >= FULL_SHARE * capacity.runs) & ~has_had_more
     return was_full | (history.scrapes_wait & _has_waiting_scrapes(history))
 
 

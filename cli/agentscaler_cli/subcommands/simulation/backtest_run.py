@@ -60,7 +60,7 @@ def run(
 
     Args:
         of: The service.
-        where: The server that holds its history.
+        where: The server that stores its history.
         base: A variant with the routing to simulate.
         seconds: Length of the period.
         end: End of the period, in Unix seconds.

@@ -55,7 +55,7 @@ def contestants(names: Sequence[str]) -> list[Contestant]:
 
 
 def table(rows: Sequence[Mapping[str, Any]]) -> Table:
-    """Return a table with one line per trace and policy, holding means over the seeds."""
+    """Return a table with one line per trace and policy, with means over the seeds."""
     lines = means(rows)
     outages = any(line["outages"] for line in lines)
     shown = [

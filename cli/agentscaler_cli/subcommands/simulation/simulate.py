@@ -66,13 +66,13 @@ def simulate(
         bool, typer.Option("--freeze-workers", help="Keep the concurrency limit at 8 workers per pod.")
     ] = False,
     column: Annotated[
-        str | None, _file_option(metavar="NAME", help="Column that holds the load, if that is ambiguous.")
+        str | None, _file_option(metavar="NAME", help="Column that contains the load, if that is ambiguous.")
     ] = None,
     values: Annotated[
         ValuesChoice | None,
         _file_option(
             metavar="KIND",
-            help="What the load column holds. per-second, per-minute, per-hour: a request rate. count: requests per "
+            help="What the load column contains. per-second, per-minute, per-hour: a request rate. count: requests per "
             "row. counter: a cumulative count. seconds, milliseconds: the duration of one request per row. Default: "
             "detected from the column's name and unit.",
         ),

@@ -33,7 +33,7 @@ class Middleware:
     """Limits and measures the requests that are runs, and serves `GET /metrics` and `GET /readyz`.
 
     It enters the runtime when the application starts and exits it when the application stops. A WebSocket on a path in
-    `runs` counts as one run for each active period, and holds no worker while it is idle. Control messages of MCP and
+    `runs` counts as one run for each active period, and uses no worker while it is idle. Control messages of MCP and
     A2A are not runs, and requests of a kind that is measured to be quick pass the runs.
 
     Args:

@@ -62,7 +62,7 @@ class Sums:
 
 
 def _small_sums() -> Sums:
-    """Return empty sums for one batch. Single precision holds its counts exactly, in less memory."""
+    """Return empty sums for one batch. Single precision represents its counts exactly, in less memory."""
     return Sums(runs=_FEW.__copy__(), quick_runs=_FEW.__copy__(), timed_runs=_FEW.__copy__())
 
 
@@ -80,7 +80,7 @@ class Admitted(NamedTuple):
 
 
 class Cohorts:
-    """Holds runs until their horizon has passed. It is thread-safe, because a scrape can come from any thread.
+    """Keeps runs until their horizon has passed. It is thread-safe, because a scrape can come from any thread.
 
     Args:
         horizon_seconds: The initial horizon.

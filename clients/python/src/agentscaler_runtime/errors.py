@@ -21,7 +21,7 @@ _CAUSES: Final = {
     RejectReason.BREAKER: "a circuit breaker is open",
     RejectReason.DRAINING: "the pod is shutting down",
     RejectReason.RATE_LIMIT: "a model provider is limiting the rate of calls",
-    RejectReason.DEADLOCK: "the runs that hold all workers seem to wait for queued runs",
+    RejectReason.DEADLOCK: "the runs that use all workers seem to wait for queued runs",
 }
 
 

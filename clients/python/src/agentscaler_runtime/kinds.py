@@ -14,7 +14,7 @@ SETTLE_SECONDS: Final = IDLE_SECONDS + 3.0
 """What a connection that can idle gets in addition: the silence that shows it, and time to send a first screen."""
 WARM_UP_SECONDS: Final = 5.0
 """A kind is tried again if its only request took less than this. A first request often loads code or connects.
-The same holds for connections at any time, because a burst of them slows down their first screens."""
+The same applies to connections at any time, because a burst of them slows down their first screens."""
 SAMPLES: Final = 10
 
 

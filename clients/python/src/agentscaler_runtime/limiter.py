@@ -51,11 +51,11 @@ class WorkerLimiter:
     Attributes:
         queue: The waiting runs and their order. Replace it only before the first run.
         lane: Decides which requests pass the runs.
-        largest_queue: Up to this size, the queue also holds as many runs as have started in about `QUEUE_SECONDS`.
+        largest_queue: Up to this size, the queue also takes as many runs as have started in about `QUEUE_SECONDS`.
         pod: Set if several processes share the workers. The limit then applies to the whole pod.
         on_movable: Called when a movable run joins the queue.
-        holds: Returns whether the runs of a route must wait. Those of other routes pass them.
-        on_start: Called with the route of each run that `holds` has let start.
+        must_wait: Returns whether the runs of a route must wait. Those of other routes pass them.
+        on_start: Called with the route of each run that `must_wait` has let start.
     """
 
     def __init__(
@@ -74,7 +74,7 @@ class WorkerLimiter:
         self._may_start = may_start
         self.pod: Pod | None = None
         self.on_movable: Callable[[], None] = lambda: None
-        self.holds: Callable[[str], bool] = lambda _: False
+        self.must_wait: Callable[[str], bool] = lambda _: False
         self.on_start: Callable[[str], None] = lambda _: None
         self._clock = clock
         self._running = 0
@@ -150,7 +150,7 @@ class WorkerLimiter:
         # Queued runs go first. They can be waiting for memory while a worker is free.
         if not self.queue.asks(client, is_last=self._free() <= 1) or self._next() is not None:
             return False
-        if self.holds(route) or not self._takes_worker(self._clock(), waits=False):
+        if self.must_wait(route) or not self._takes_worker(self._clock(), waits=False):
             return False
         self._start()
         self.on_start(route)
@@ -383,7 +383,7 @@ class WorkerLimiter:
             await self._idle.wait()
 
     def _next(self) -> Waiter | None:
-        return self.queue.next(self.holds, is_last=self._free() <= 1)
+        return self.queue.next(self.must_wait, is_last=self._free() <= 1)
 
     def _free(self) -> int:
         return self._limit - self._running + len(self._early)

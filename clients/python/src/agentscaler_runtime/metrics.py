@@ -45,7 +45,7 @@ class Metrics:
         of_process: Whether to export the memory and CPU use of this process.
 
     Attributes:
-        registry: The registry that holds the metrics.
+        registry: The registry that contains the metrics.
         cohorts: The source of the cohort counters.
         open_calls: The source of the counters of open calls. Only their series do not exist from the start.
     """

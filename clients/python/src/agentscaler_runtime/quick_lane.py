@@ -147,7 +147,7 @@ class QuickLane:
         return Timed(self, kind, client)
 
     def admits_upload(self, kind: Kind) -> bool:
-        """Return whether a completed upload may pass, even a long one. It can hold a thread that runs wait for."""
+        """Return whether a completed upload may pass, even a long one. It can occupy a thread that runs wait for."""
         few = sum(each.kind is kind for each in self._placed) < FAMILY_GUESSES
         return self.admits(kind) or (few and len(self._placed) < self.places - 1)
 

@@ -21,7 +21,7 @@ class Admission(NamedTuple):
         returning: Whether the run comes back from a failed handover. It regains its place, even in a full queue.
         on_hand_over: Called with the destination at the moment of a handover. A task that is canceled just then never
             sees `HandedOverError`.
-        route: What `WorkerLimiter.holds` knows the run by.
+        route: What `WorkerLimiter.must_wait` knows the run by.
         client: The client that has sent the run, for a fair queue. Empty if that is unknown.
         context: What the proxy knows about the run. The queue does not read it.
         timed: Set if the request may pass the runs, provided that it is quick.
@@ -89,14 +89,14 @@ class RunQueue:
         """Remove a run, if it is still here."""
         self._waiters.pop(waiter, None)
 
-    def next(self, holds: Callable[[str], bool], *, is_last: bool) -> Waiter | None:
+    def next(self, must_wait: Callable[[str], bool], *, is_last: bool) -> Waiter | None:
         """Return the run that gets a free worker.
 
         Args:
-            holds: Returns whether the runs of a route must wait.
+            must_wait: Returns whether the runs of a route must wait.
             is_last: Whether no other worker is free.
         """
-        return first_unheld(self._waiters, holds) if self._waiters else None
+        return first_startable(self._waiters, must_wait) if self._waiters else None
 
     def next_movable(self, client: str | None = None, *, without: Container[str] = ()) -> Waiter | None:
         """Return the run that gets a worker of another pod, which may be for one client, or not for some."""
@@ -134,13 +134,13 @@ class RunQueue:
         """Record that a run of a client has started (1) or ended (-1)."""
 
 
-def first_unheld(waiters: Iterable[Waiter], holds: Callable[[str], bool]) -> Waiter | None:
-    """Return the first run whose route is not held."""
-    held: set[str] = set()
+def first_startable(waiters: Iterable[Waiter], must_wait: Callable[[str], bool]) -> Waiter | None:
+    """Return the first run whose route does not have to wait."""
+    waiting: set[str] = set()
     for each in waiters:
-        if each.admission.route not in held and not holds(each.admission.route):
+        if each.admission.route not in waiting and not must_wait(each.admission.route):
             return each
-        held.add(each.admission.route)
+        waiting.add(each.admission.route)
     return None
 
 

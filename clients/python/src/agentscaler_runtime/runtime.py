@@ -1,4 +1,4 @@
-"""The runtime, which an agent holds for as long as it serves."""
+"""The runtime, which an agent keeps for as long as it serves."""
 
 import asyncio
 import logging
@@ -83,7 +83,7 @@ class Run:
 
 
 class ObservedRun:
-    """A run that counts as load, but holds no worker. End it with one call of `finish` or `discard`."""
+    """A run that counts as load, but uses no worker. End it with one call of `finish` or `discard`."""
 
     __slots__ = ("_admitted", "_metrics", "_open_runs")
 
@@ -229,7 +229,7 @@ class Runtime:
 
     @property
     def running(self) -> int:
-        """The number of runs in flight that hold a worker."""
+        """The number of runs in flight that use a worker."""
         return self._limiter.running
 
     @property
@@ -380,7 +380,7 @@ class Runtime:
 
     @contextmanager
     def worker_for(self, run: ObservedRun, client: str = "") -> Iterator[None]:
-        """Let an observed run hold a worker during the context. It takes one at once, even above the limit."""
+        """Let an observed run use a worker during the context. It takes one at once, even above the limit."""
         self._observed_runs.remove(run)  # the worker counts as its load meanwhile
         self._limiter.take(client, starts_run=False)
         self._limiter.lane.untimed_runs += 1

@@ -70,9 +70,9 @@ class Actuator:
         if decision is None:
             return outcome
         if inputs.is_new_decision:
-            progress.scale.wanted, progress.scale.hold = decision.settings, inputs.hold
-        if progress.scale.hold is not None:
-            outcome = replace(outcome, hold=progress.scale.hold)
+            progress.scale.wanted, progress.scale.constraint = decision.settings, inputs.scale_in_constraint
+        if progress.scale.constraint is not None:
+            outcome = replace(outcome, scale_in_constraint=progress.scale.constraint)
         if facts is None or wanted is None:
             return await self._clear_deletion_costs(inputs, outcome, progress)
         if 0 < wanted < facts.replicas and (

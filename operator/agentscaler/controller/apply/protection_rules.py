@@ -1,7 +1,7 @@
 """Decides when the disruption protection of a pod begins, is renewed and ends. Pure.
 
-`maxSeconds` keeps a run that hangs from holding its node for ever. For the annotations, it counts from the start of the
-oldest open run, so a pod that is always busy stays protected while its runs end. For the budget, it counts from the
+`maxSeconds` keeps a run that hangs from blocking its node for ever. For the annotations, it counts from the start of
+the oldest open run, so a pod that is always busy stays protected while its runs end. For the budget, it counts from the
 first mark, so that a node drain ends.
 
 Invariant: the age of a run can only prolong a protection. Without an age, or with that of a connection which was open

@@ -101,7 +101,7 @@ class SettingsDelivery:
         ):
             progress.tuning, progress.native, progress.native_file = live, rendered_file.text, rendered_file.file
             return await self._owned(inputs, facts, progress)
-        same = _holds(progress.tuning, target) and progress.last_native(rendered_file.file) == rendered_file.text
+        same = _contains(progress.tuning, target) and progress.last_native(rendered_file.file) == rendered_file.text
         if facts is not None and self._restart_pending(inputs) and not same:
             return replace(self._delivery_state(inputs, progress), state=DeliveryState.RESTART_DELAYED)
         text = settings_file.with_hints(self._file(inputs, facts, target, progress, same=same), hints_of(inputs))
@@ -351,7 +351,7 @@ def _by_restart(inputs: Inputs) -> bool:
     return inputs.spec is not None and delivery_choice(inputs.spec).restart
 
 
-def _holds(text: str | None, settings: Settings) -> bool:
+def _contains(text: str | None, settings: Settings) -> bool:
     """Return whether the file contains exactly these settings."""
     return text is not None and settings_file.settings_of(text) == replace(settings, replicas=0)
 

@@ -94,24 +94,25 @@ def confirm(inputs: Inputs, outcome: Outcome) -> Inputs:
         inputs = values.replace(inputs, at_risk=_at_risk(inputs))
     if not outcome.is_scale_in_due(inputs):
         return inputs
-    hold, removal = scale_in.check(inputs, outcome.delivered)
-    if hold is None and removal is None:
+    constraint, removal = scale_in.check(inputs, outcome.delivered)
+    if constraint is None and removal is None:
         return inputs
     assert inputs.policy is not None
     assert inputs.target is not None
     target = replace(
         inputs.target,
-        workers_pending=hold is Cause.WAITING_FOR_REPORT,
-        pod_runs_unknown=hold is Cause.UNKNOWN_POD_RUNS,
+        workers_pending=constraint is Cause.WAITING_FOR_REPORT,
+        pod_runs_unknown=constraint is Cause.UNKNOWN_POD_RUNS,
         removal=removal,
     )
     decision = decide(inputs.policy, target, inputs.observation, inputs.previous_state, inputs.now)
     inputs = values.replace(inputs, target=target, decision=decision)
     if outcome.is_scale_in_due(inputs):  # The user's bounds, or pods that have not started, may still allow one.
-        hold, _ = scale_in.check(inputs, outcome.delivered)
+        constraint, _ = scale_in.check(inputs, outcome.delivered)
     else:
-        hold = (hold or scale_in.removal_hold(decision)) if decision.settings.replicas == inputs.live_replicas else None
-    return values.replace(inputs, hold=hold)
+        keeps_replicas = decision.settings.replicas == inputs.live_replicas
+        constraint = (constraint or scale_in.removal_constraint(decision)) if keeps_replicas else None
+    return values.replace(inputs, scale_in_constraint=constraint)
 
 
 def announce(inputs: Inputs, outcome: Outcome) -> Outcome:

@@ -10,7 +10,7 @@ from agentscaler.core.model.observation import SignalName
 from agentscaler.core.model.target import Removal
 from agentscaler.kube.read.workload import RemovalOrder
 
-_REMOVAL_HOLDS = {cause.label: cause for cause in (Cause.BUSY_ORDINAL, Cause.PREVIOUS_ORDINAL, Cause.BUSY_POD)}
+_REMOVAL_CAUSES = {cause.label: cause for cause in (Cause.BUSY_ORDINAL, Cause.PREVIOUS_ORDINAL, Cause.BUSY_POD)}
 
 
 def check(inputs: Inputs, delivered: Delivered) -> tuple[Cause | None, Removal | None]:
@@ -33,10 +33,10 @@ def check(inputs: Inputs, delivered: Delivered) -> tuple[Cause | None, Removal |
     return Cause.UNKNOWN_POD_RUNS if len(ready) > wanted and ready - seen.runs.keys() else None, None
 
 
-def removal_hold(decision: Decision) -> Cause | None:
+def removal_constraint(decision: Decision) -> Cause | None:
     """Return the constraint on the order of removal that binds the decision, if there is one."""
     return next(
-        (_REMOVAL_HOLDS[each.limit] for each in decision.binding_constraints if each.limit in _REMOVAL_HOLDS), None
+        (_REMOVAL_CAUSES[each.limit] for each in decision.binding_constraints if each.limit in _REMOVAL_CAUSES), None
     )
 
 

@@ -22,15 +22,15 @@ async def with_pod_memory(inputs: Inputs, request: SignalRequest, api: KubeApi, 
     if lookback is None or workload is None or inputs.blocker is not None:
         return inputs
     if not lookback:  # This can last for months, so it takes one query and no request to the API server.
-        held = await collector.memory_by_pod(request, inputs.now)
-        seen = (PodMemory(name, ready=False, terminating=False, held_bytes=each) for name, each in sorted(held.items()))
+        used = await collector.memory_by_pod(request, inputs.now)
+        seen = (PodMemory(name, ready=False, terminating=False, held_bytes=each) for name, each in sorted(used.items()))
         return replace(inputs, pod_memory=tuple(seen))
     try:
         pods = await pods_of(api, workload)
     except KubeError:
         return inputs  # The core neither begins nor continues a replacement without the pods.
-    held, earlier = await asyncio.gather(
+    used, earlier = await asyncio.gather(
         collector.memory_by_pod(request, inputs.now), collector.memory_by_pod(request, inputs.now - lookback)
     )
-    found = (PodMemory(pod.name, pod.ready, pod.terminating, held.get(pod.name), earlier.get(pod.name)) for pod in pods)
+    found = (PodMemory(pod.name, pod.ready, pod.terminating, used.get(pod.name), earlier.get(pod.name)) for pod in pods)
     return replace(inputs, pod_memory=tuple(found))

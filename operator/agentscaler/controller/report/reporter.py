@@ -69,7 +69,7 @@ class Reporter:
         if decision is not None and inputs.is_new_decision:
             self._count_decision(tracked, decision, inputs.now)
             if not tracked.is_unapplied:  # Otherwise this decision repeats that of the previous pass.
-                self._records.add(record_of(inputs, outcome.held(decision)))
+                self._records.add(record_of(inputs, outcome.why_replicas_differ(decision)))
                 if outcome.moved(decision):
                     change = Change(record.target_name, str(decision.reason), inputs.now)
                     self._telemetry.record_change(record.namespace, record.name, change)

@@ -71,7 +71,7 @@ class SleepInspector:
         await self._gate_client.close()
 
     async def _fit(self, inputs: Inputs, *, is_urgent: bool) -> Fit:
-        """Return how a standby fits. A held request does not wait for a read."""
+        """Return how a standby fits. A parked request does not wait for a read."""
         workload, policy = inputs.live.workload, inputs.policy.replicas.sleep if inputs.policy is not None else None
         if workload is not None and not workload.template.gate_image:
             return Fit(None, NO_GATE)

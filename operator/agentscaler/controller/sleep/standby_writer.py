@@ -69,7 +69,7 @@ class StandbyWriter:
         return written
 
     async def _dismiss_if_in_the_way(self, inputs: Inputs, facts: StandbyFacts, state: SleepState) -> None:
-        """End the holds of an evicted standby that alone blocks the first pod. Its annotation no longer reaches it."""
+        """End parking in an evicted standby that alone blocks the first pod. Its annotation no longer reaches it."""
         if not facts.terminating:
             return
         # If the end of another pod makes enough room, the evicted standby can still hand its requests over.
@@ -139,7 +139,7 @@ class StandbyWriter:
             if any(pod.terminating for pod in inputs.live.pods):
                 state.old_pod_seen_at = inputs.now
             if 0 <= inputs.now - state.old_pod_seen_at < _RELEASE_SECONDS:
-                return False  # The pod from before sleep holds a share of the quota, which it is about to release.
+                return False  # The pod from before sleep uses a share of the quota, which it is about to release.
         if inputs.wake_failure and 0 <= inputs.now - state.standby_changed_at < NOTICE_SECONDS:
             return False  # It has to read of the failure first, or it would wait for the pod that it blocks.
         if facts.is_running:

@@ -11,7 +11,7 @@ from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.kube.client.errors import sentence
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.workload import Workload
-from agentscaler_gate.defaults import STANDBY_HOLD_SECONDS
+from agentscaler_gate.defaults import STANDBY_PARK_SECONDS
 
 _CROWDED: Final = re.compile("Insufficient (cpu|memory)|Too many pods|anti-affinity|topology spread")
 """The scheduler's reasons that another pod can cause. A missing node pool or accelerator is not among them."""
@@ -69,9 +69,9 @@ def is_failure_final(inputs: Inputs) -> bool:
 
 
 def has_head_start(inputs: Inputs) -> bool:
-    """Return whether a new template's pod may still be starting as usual, and a hold leaves time for another start."""
+    """Return whether a new template's pod may still be starting as usual, and requests can await another start."""
     starts = _HEAD_START_UPS * inputs.previous_state.startup.seconds
-    return 0 <= inputs.now - _scaled_at(inputs) < min(starts, _hold_seconds(inputs) - starts)
+    return 0 <= inputs.now - _scaled_at(inputs) < min(starts, _park_seconds(inputs) - starts)
 
 
 def _needs_pod(inputs: Inputs, workload: Workload) -> bool:
@@ -85,7 +85,7 @@ def _has_failed(inputs: Inputs, pod: PodFacts) -> bool:
 
 
 def _is_overdue(inputs: Inputs, created_at: float = 0.0) -> bool:
-    allowed = max(overdue_after_seconds(inputs.previous_state.startup), _hold_seconds(inputs))
+    allowed = max(overdue_after_seconds(inputs.previous_state.startup), _park_seconds(inputs))
     return inputs.now - max(created_at, _scaled_at(inputs)) > allowed
 
 
@@ -93,6 +93,6 @@ def _scaled_at(inputs: Inputs) -> float:
     return next((change.at for change in reversed(inputs.previous_state.changes)), 0.0)
 
 
-def _hold_seconds(inputs: Inputs) -> int:
+def _park_seconds(inputs: Inputs) -> int:
     gate = inputs.gate
-    return (gate and gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_HOLD_SECONDS
+    return (gate and gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_PARK_SECONDS

@@ -211,8 +211,8 @@ def _able(inputs: Inputs, outcome: Outcome) -> Condition:
         return Condition(kind, None, unreadable.reason, unreadable.message)
     if outcome.problem is not None:
         return _condition_for(kind, outcome.problem)
-    if outcome.hold is not None:
-        return Condition(kind, False, outcome.hold.reason, outcome.hold.message)
+    if outcome.scale_in_constraint is not None:
+        return Condition(kind, False, outcome.scale_in_constraint.reason, outcome.scale_in_constraint.message)
     if inputs.live.conflict is not None and not inputs.live.conflict.is_intended:
         return Condition(kind, False, Reason.HOLDING_CONFLICT, "Scaling is restricted. See the Conflict condition.")
     if outcome.unowned:

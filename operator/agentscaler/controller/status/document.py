@@ -203,8 +203,8 @@ def _signature(status: Mapping[str, Any]) -> list[Any]:
 
 def _statuses(status: Mapping[str, Any]) -> dict[str, bool]:
     """Return which of the key conditions are true. An absent condition counts as false."""
-    held = {each["type"]: each["status"] == "True" for each in status.get("conditions") or ()}
-    return {kind: held.get(kind, False) for kind in ("Ready", "Stalled", "Conflict")}
+    is_true = {each["type"]: each["status"] == "True" for each in status.get("conditions") or ()}
+    return {kind: is_true.get(kind, False) for kind in ("Ready", "Stalled", "Conflict")}
 
 
 def _unseen(inputs: Inputs, count: str) -> int | None:

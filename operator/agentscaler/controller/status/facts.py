@@ -97,7 +97,7 @@ class Inputs:
     inspection: Inspection = _NOT_INSPECTED
     pod_memory: tuple[PodMemory, ...] | None = None
     """None unless a leaking pod may have to be replaced, or may be hidden by a larger one."""
-    hold: Cause | None = None
+    scale_in_constraint: Cause | None = None
     """Why the proposed scale-in may not remove pods yet."""
     at_risk: Mapping[str, EvictionRisk] = field(default_factory=dict)
     """Which evictions would interrupt a run, by pod name. Pods without data are absent."""
@@ -334,7 +334,7 @@ class Outcome:
     state: ControllerState = _NO_STATE
     """The controller state to store. The decide stage sets it once the writes are known."""
     problem: Problem | None = None
-    hold: Cause | None = None
+    scale_in_constraint: Cause | None = None
     """Why pods are not removed."""
     missed: bool = False
     """A write was skipped because its object changed after it was read: reconcile again immediately."""
@@ -362,7 +362,7 @@ class Outcome:
 
         After a failed write, a count that the user requests is still applied, and so is scale-out. Scale-in waits.
         """
-        if inputs.decision is None or not inputs.is_new_decision or inputs.hold is not None:
+        if inputs.decision is None or not inputs.is_new_decision or inputs.scale_in_constraint is not None:
             return None
         wanted, live = inputs.decision.settings.replicas, inputs.live_replicas
         if live is None or wanted == live:
@@ -379,16 +379,16 @@ class Outcome:
         return problem is not None and (inputs.decision is None or (problem.stalled and inputs.live.workload is None))
 
     def applied(self, decision: Decision) -> Settings:
-        """Return the settings in effect. Replicas that were held or could not be written are unchanged."""
+        """Return the settings in effect. Replicas that were blocked or could not be written are unchanged."""
         if self.replicas is None or self.replicas == decision.settings.replicas:
             return decision.settings
         return replace(decision.settings, replicas=self.replicas)
 
-    def held(self, decision: Decision) -> str:
+    def why_replicas_differ(self, decision: Decision) -> str:
         """Return why the replica count differs from the decision; empty if it does not."""
         if self.applied(decision) == decision.settings:
             return ""
-        why = self.hold or self.problem
+        why = self.scale_in_constraint or self.problem
         return why.message if why is not None else "The workload changed after it was read."
 
     def moved(self, decision: Decision) -> bool:

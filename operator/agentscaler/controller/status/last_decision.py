@@ -1,7 +1,7 @@
 """Decides when a decision that changes nothing replaces `status.lastDecision`. Pure.
 
-A *hold* is the reason for which nothing changes, such as Stabilized. Most holds come and go with the load, and are not
-worth a write. So only a lasting hold enters the status, and a stored hold leaves it when it has ended.
+The reason of such a decision names a *constraint*, such as Stabilized. Most constraints come and go with the load, and
+are not worth a write. So only a lasting constraint enters the status, and it leaves the status when it has ended.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from agentscaler.core.explanation.summary import NO_CHANGE
 from agentscaler.core.explanation.trial import comparison_in
 from agentscaler.core.model.decision import Decision
 
-LASTING_HOLDS: Final = frozenset(
+LASTING_CONSTRAINTS: Final = frozenset(
     {
         Reason.BOUNDED_MIN,
         Reason.HOLDING_CONFLICT,
@@ -27,9 +27,9 @@ LASTING_HOLDS: Final = frozenset(
         Reason.WORK_NOT_VISIBLE,
     }
 )
-"""The holds that waiting does not end. They also replace a change, which stays in `status.records`."""
+"""The constraints that waiting does not end. They also replace a change, which stays in `status.records`."""
 SHOWN_SECONDS: Final = 120.0
-"""How long a decision is shown before one without a change replaces it. This bounds the writes if a hold flaps."""
+"""How long a decision is shown before one without a change replaces it. This bounds the writes if a reason flaps."""
 
 
 def is_outdated(inputs: Inputs) -> bool:
@@ -43,12 +43,12 @@ def is_outdated(inputs: Inputs) -> bool:
         return True
     if comparison_in(str(stored.get("summary"))) != comparison_in(decision.summary):
         return True  # One count of a dry run has changed, or the dry run has begun or ended.
-    is_hold = is_no_change(stored) and stored.get("reason") != Reason.STEADY
-    if is_hold and status.get("observedGeneration") != inputs.record.generation:
+    is_constrained = is_no_change(stored) and stored.get("reason") != Reason.STEADY
+    if is_constrained and status.get("observedGeneration") != inputs.record.generation:
         return True  # The summary may quote the old spec, and the status is written anyway.
     if decision.reason == stored.get("reason") and is_no_change(stored):
         return False
-    return (is_hold or _is_lasting(decision)) and _has_been_shown(stored, inputs.now)
+    return (is_constrained or _is_lasting(decision)) and _has_been_shown(stored, inputs.now)
 
 
 def is_no_change(stored: Mapping[str, Any]) -> bool:
@@ -69,7 +69,7 @@ def is_void(record: Mapping[str, Any], inputs: Inputs) -> bool:
 def _is_lasting(decision: Decision) -> bool:
     # A service reaches and leaves the minimum of its spec with the load, and the user expects that.
     is_at_minimum = any(each.limit == Cause.MINIMUM.label for each in decision.binding_constraints[:1])
-    return decision.reason in LASTING_HOLDS and not (decision.reason is Reason.BOUNDED_MIN and is_at_minimum)
+    return decision.reason in LASTING_CONSTRAINTS and not (decision.reason is Reason.BOUNDED_MIN and is_at_minimum)
 
 
 def _has_been_shown(stored: Mapping[str, Any], now: float) -> bool:

@@ -123,7 +123,7 @@ def _sessions_at_risk(inputs: Inputs) -> Condition | None:
     elif any(inputs.observation.at_least(name) for name in names):
         message = (
             "Clients use sessions, and more than one replica is allowed. A request fails if it reaches a pod other "
-            "than the one that holds its session. Set spec.gate.shareQueue to true, or allow only one replica. Ignore "
+            "than the one that has its session. Set spec.gate.shareQueue to true, or allow only one replica. Ignore "
             "this if the pods share their session state or a load balancer keeps each session on its pod."
         )
         return Condition(_AT_RISK, True, Reason.SESSIONS_NOT_ROUTED, message)

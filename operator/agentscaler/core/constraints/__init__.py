@@ -1,4 +1,4 @@
-"""Constraints: the part of a decision that can hold a setting above or below what the load needs.
+"""Constraints: the part of a decision that can keep a setting above or below what the load needs.
 
 For example, the load needs 12 replicas, but the user's maximum is 10. Each such bound has a cause that the user is
 shown.

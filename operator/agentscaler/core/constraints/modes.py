@@ -85,7 +85,7 @@ def _must_end_sleep(ctx: DecisionContext) -> bool:
     last_settings = ctx.state.settings
     last_decision_kept_pods = last_settings is not None and last_settings.replicas > 0
     is_scaled_to_zero_by_another = ctx.target.conflict and last_decision_kept_pods
-    # The standby is the gate without an agent that holds the requests of a sleeping service.
+    # The standby is the gate without an agent that parks the requests of a sleeping service.
     is_asleep = sleep.standby(ctx).is_running or ctx.target.put_to_sleep
     return is_asleep and not sleep.may_wake(ctx) and not is_scaled_to_zero_by_another
 
@@ -96,7 +96,7 @@ def _initial_or_live(bounds: Range, live_value: int | None) -> int | None:
 
 
 def _capped(live_value: int | None, maximum: int) -> int | None:
-    """Apply the user's maximum, which holds in every mode, to a value that may be unset."""
+    """Apply the user's maximum, which applies in every mode, to a value that may be unset."""
     return min(live_value, maximum) if live_value else live_value
 
 

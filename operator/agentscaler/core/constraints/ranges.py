@@ -1,7 +1,7 @@
 """Helpers that apply the user's ranges to the values of the cache and the circuit breaker.
 
 The user gives each tuned value a *range*, which is a minimum and a maximum. No decision leaves that range. A
-`CachePolicy` or `BreakerPolicy` holds each range under the same field name as the value that it bounds, so one function
+`CachePolicy` or `BreakerPolicy` has each range under the same field name as the value that it bounds, so one function
 can process all values of either setting.
 
 Example: `CachePolicy.max_bytes` is 64 to 256 MiB, and the user has set no range for `ttl_seconds`. `clamp_to_ranges`

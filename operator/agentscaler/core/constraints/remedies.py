@@ -92,4 +92,4 @@ REMEDIES: Mapping[Cause, str] = {
     Cause.OTHER_WRITER: "Follow the message of the condition Conflict.",
     Cause.MODE: "To apply the recommendation, set spec.tuning.{setting}.mode to Auto.",
 }
-"""The texts are templates for `str.format`. `{setting}` is the name of the setting that is held."""
+"""The texts are templates for `str.format`. `{setting}` is the name of the setting that is constrained."""

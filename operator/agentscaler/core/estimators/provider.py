@@ -112,7 +112,7 @@ def hides_demand(ctx: DecisionContext) -> bool:
     if shares.throttled >= DOWN_SHARE:
         return True
     # Runs that wait for the provider make the load look too high. Runs that breakers reject make it look too low.
-    if gates_hold_runs(ctx) or provider_signs.calls_hang(ctx) or provider_signs.breakers_reject_most_runs(ctx):
+    if gates_keep_runs_queued(ctx) or provider_signs.calls_hang(ctx) or provider_signs.breakers_reject_most_runs(ctx):
         return True
     if _outage_is_beginning(ctx):
         return True
@@ -152,7 +152,7 @@ def is_throttled(ctx: DecisionContext) -> bool:
     return provider_signs.call_shares(ctx).throttled >= DEGRADED_SHARE
 
 
-def gates_hold_runs(ctx: DecisionContext) -> bool:
+def gates_keep_runs_queued(ctx: DecisionContext) -> bool:
     """Return whether gates keep new runs in their queues until a rate limit ends, or until their breaker closes."""
     # The metric of the wait looks back in time, and still shows a wait after its cause has ended.
     cause_still_lasts = is_throttled(ctx) or provider_signs.is_breaker_open(ctx)

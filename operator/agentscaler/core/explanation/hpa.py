@@ -2,7 +2,7 @@
 
 The HPA in this comparison scales on the runs in flight per pod, and aims to keep 70 % of the workers busy.
 
-Example: 10 ready pods with 8 workers each hold 70 runs. That is 7 per pod against a target of 0.7 * 8 = 5.6, so the HPA
+Example: 10 ready pods with 8 workers each have 70 runs. That is 7 per pod against a target of 0.7 * 8 = 5.6, so the HPA
 asks for 10 * 7 / 5.6 = 12.5 pods, rounded up to 13.
 """
 

@@ -25,7 +25,7 @@ from agentscaler.core.model.context import DecisionContext, Knowledge
 
 UNMEASURED = (
     "The pods' metrics do not show how many runs a pod can serve at once. "
-    "Unless their capacity is stated, they are sized for what they were seen to hold, and scale in by small steps. "
+    "Unless their capacity is stated, they are sized for the runs that they have had, and scale in by small steps. "
     "Set spec.tuning.workers.initial to the runs that a pod serves at full speed, "
     "or use a current gate or client library."
 )

@@ -4,12 +4,12 @@ Runs also get slower when the model provider does. To tell the two causes apart,
 started at about the same time, which it calls a *cohort*. These runs all met the same provider, so if those in fuller
 pods were slower, the pods are the cause.
 
-Each pod has Prometheus counters for each *level*, which is a range of the number of runs that the pod held when a run
+Each pod has Prometheus counters for each *level*, which is a range of the number of runs that the pod had when a run
 started. A pod does not count a run when it ends, but a fixed time after it started, the *horizon*. The runs that are
 counted between two scrapes have therefore started at about the same time, and form a cohort. The *agent contract*
 (docs/reference/agent-contract.md) specifies these counters for the gate and the client libraries.
 
-The counters hold speeds instead of durations. The *speed* of a run is the horizon divided by its duration, and the
+The counters record speeds instead of durations. The *speed* of a run is the horizon divided by its duration, and the
 counters add up its logarithm. A run that failed or outlasted the horizon has the speed 1, whose logarithm is 0.
 
 For example, the horizon is 60 s. A run starts at 12:00:00 beside 6 others, and takes 15 s, so its speed is 4. At

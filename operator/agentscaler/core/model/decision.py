@@ -6,7 +6,7 @@ Terms:
 
 - A *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower.
 - The *sustained load* is the number of running and queued runs in all pods together, averaged over the last scrapes.
-- A *slot* is one worker of one pod, and holds one run. 15 pods with 8 workers each have 120 slots.
+- A *slot* is one worker of one pod, and serves one run. 15 pods with 8 workers each have 120 slots.
 - The *scout* is one pod that takes more runs than the others, to find out whether pods can serve that many.
 - The *horizon* is the fixed time after the start of a run at which the pod adds that run to its cohort counters. The
   operator lengthens it for a service with long runs.
@@ -41,7 +41,7 @@ class Diagnosis(StrEnum):
     REPLICA_BOUND = "ReplicaBound"
     """Runs queue for too long, and only more pods can help."""
     DEPENDENCY_BOUND = "DependencyBound"
-    """The model provider or another bottleneck that all pods share holds the runs up."""
+    """The model provider or another bottleneck that all pods share delays the runs."""
     MEMORY_BOUND = "MemoryBound"
     """A pod uses more memory than the objective allows."""
     OVERSIZED = "Oversized"
@@ -51,7 +51,7 @@ class Diagnosis(StrEnum):
     UNEVEN = "Uneven"
     """Runs queue at some pods while others are idle."""
     SLOW = "Slow"
-    """Runs pile up inside the agent, or pods hold more runs than their concurrency ceiling."""
+    """Runs pile up inside the agent, or pods have more runs than their concurrency ceiling."""
     DEGRADED = "Degraded"
     """The pods keep up with the load, but an objective is missed or an agent has crashed."""
     WORK_NOT_VISIBLE = "WorkNotVisible"
@@ -77,10 +77,10 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class BindingConstraint:
-    """A constraint that holds a setting away from what the load needs."""
+    """A constraint that keeps a setting away from what the load needs."""
 
     setting: SettingName
-    """The setting that is held."""
+    """The setting that is constrained."""
     limit: str
     """The label of the constraint, as `explain` prints it."""
     value: int
@@ -148,12 +148,12 @@ class Decision:
     trial_runs: int | None = None
     """The number of runs up to which the scout should get new runs first; None if there is nothing to test."""
     extra_runs: int | None = None
-    """The most runs that a gate may start above its workers to end a deadlock. In such a deadlock, all workers hold
+    """The most runs that a gate may start above its workers to end a deadlock. In such a deadlock, all workers serve
     runs that have called their own service, and wait for a free worker. None unless memory allows fewer than the
     default.
     """
     standby: bool | None = None
-    """True if the standby must run. That is the gate that holds requests while the service has no pods."""
+    """True if the standby must run. That is the gate that parks requests while the service has no pods."""
     leaving_pod: str | None = None
     """The leaking pod that this scale-in is to remove, instead of the idlest one."""
     basis: Basis | None = None

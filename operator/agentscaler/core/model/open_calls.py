@@ -7,7 +7,7 @@ The open calls of a pod therefore rise with its runs up to its concurrency ceili
 The *concurrency ceiling* is the number of concurrent runs above which a pod only gets slower. For example, a pod has
 2.9 calls open with 3 runs, 5.8 with 6 runs, and still 5.8 with 12 runs. Its knee, and so its ceiling, is at 6 runs.
 
-This module holds the data: `CallLevel` is what the pods count, and `Knee` is what the operator has concluded.
+This module defines the data: `CallLevel` is what the pods count, and `Knee` is what the operator has concluded.
 
 Terms:
 
@@ -28,7 +28,7 @@ WARM_UP_SECONDS = 60.0
 class CallLevel:
     """What runs did while their pod was at one level of concurrency.
 
-    For example, a pod holds 4 runs for 10 s, and has 3 calls open throughout. That adds 40 run-seconds and 30
+    For example, a pod has 4 runs for 10 s, and has 3 calls open throughout. That adds 40 run-seconds and 30
     call-seconds to level 4, which is 0.75 calls per run.
     """
 

@@ -11,7 +11,7 @@ Terms:
   broker.
 - A *queue worker* is a service whose pods take *jobs* from a message broker, such as Redis, instead of receiving
   requests.
-- A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which holds new
+- A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which parks new
   requests until a pod has started.
 - An *adopted* workload is one that the user created, and that the operator only scales.
 - A *decision record* is a stored decision with its inputs, which include the policy.
@@ -181,7 +181,7 @@ class QueuePolicy:
     idles: bool = False
     """Whether the regular minimum is zero. `ReplicaPolicy.min` does not show that while a schedule replaces it."""
     counts_reserved: bool = False
-    """Whether the running jobs include those that a worker only holds, such as tasks with a countdown."""
+    """Whether the running jobs include those that a worker has only reserved, such as tasks with a countdown."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -305,7 +305,7 @@ class Policy:
     cache: CachePolicy = CachePolicy()
     breaker: BreakerPolicy = BreakerPolicy()
     state_in_memory: bool = False
-    """Whether pods hold state that is lost when they terminate. Automatic scale-in is then disabled."""
+    """Whether pods keep state that is lost when they terminate. Automatic scale-in is then disabled."""
     replaces_leaking_pods: bool = False
     """Whether the operator may replace a pod that leaks memory before it is OOMKilled."""
     paused_scale_in: bool = False

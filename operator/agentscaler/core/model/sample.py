@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """A value with its timestamp. The field that holds a sample says what both mean."""
+    """A value with its timestamp. The field that contains a sample says what both mean."""
 
     at: float
     """A Unix time in seconds."""

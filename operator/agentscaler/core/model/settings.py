@@ -92,7 +92,7 @@ _FIELD_NAMES = {
     SettingName.CACHE: "cache",
     SettingName.CIRCUIT_BREAKER: "breaker",
 }
-"""The field of `Settings` that holds each setting, the most important first."""
+"""The field of `Settings` that contains each setting, the most important first."""
 
 
 def with_value(settings: Settings, setting: SettingName, value: int | Cache | Breaker | None) -> Settings:

@@ -53,7 +53,7 @@ class PodLoad:
     runs: float = 0.0
     """The runs in the pod, including background work."""
     has_sessions: bool = False
-    """Whether the pod holds sessions of clients."""
+    """Whether the pod has sessions of clients."""
 
 
 @dataclass(frozen=True)
@@ -74,7 +74,7 @@ class Removal:
 
 @dataclass(frozen=True)
 class Standby:
-    """The state of the *standby*: a gate without an agent, which holds requests while the service has no pods."""
+    """The state of the *standby*: a gate without an agent, which parks requests while the service has no pods."""
 
     is_running: bool = False
     """Whether the standby has been started. It need not be ready."""
@@ -83,7 +83,7 @@ class Standby:
     problem: str = ""
     """Why the standby could not wake the service, with the remedy; empty if no problem is known."""
     request: str = ""
-    """A description of the first request that found no pod; empty once a pod has started and nothing is held."""
+    """A description of the first request that found no pod; empty once a pod has started and nothing is parked."""
     held_runs: int = 0
     """The number of requests that wait in the standby for a pod."""
     idle_seconds: float | None = None
@@ -163,7 +163,7 @@ class Target:
     """The pods that the workload's controller would remove. It is None if the operator can choose them, and whenever
     the decision would not scale in."""
     standby: Standby | None = None
-    """The gate that holds requests while the service sleeps; None for a service that never does."""
+    """The gate that parks requests while the service sleeps; None for a service that never does."""
     pod_memory: tuple[PodMemory, ...] | None = None
     """The memory of each pod, including terminating ones. Reading it takes extra queries, so it is None unless a
     leaking pod may soon have to be replaced, or a larger pod may hide a leak.

@@ -2,8 +2,8 @@
 
 The cache gets the memory that runs do not need. That memory costs nothing, so a cache that evicts entries grows even if
 it has had no hits yet. Waiting for hits would not work: a batch job that repeats the same calls gets no hit until the
-cache holds all of its entries, and keeps them until the next repetition. For the same reason, the TTL (the age at which
-an entry expires) rises to its maximum if many entries expire.
+cache has room for all of its entries, and keeps them until the next repetition. For the same reason, the TTL (the age
+at which an entry expires) rises to its maximum if many entries expire.
 
 The cache is either in the agent's container, where it shares memory with the runs, or in the gate's container
 (`in_sidecar`), where it does not.
@@ -107,7 +107,7 @@ def next_larger_size(ctx: DecisionContext, size: int, available_bytes: int) -> i
 def _needs_longer_ttl(ctx: DecisionContext) -> bool:
     """Return whether many entries expire, and the TTL may grow now."""
     is_expiring = ctx.amount(SignalName.CACHE_EXPIRED_RATE) > EXPIRING_SHARE * ctx.amount(SignalName.CACHE_MISS_RATE)
-    # A longer TTL makes the cache hold more, so it counts as growth, which a pause of scale-out forbids.
+    # A longer TTL makes the cache store more, so it counts as growth, which a pause of scale-out forbids.
     return is_expiring and _is_settled(ctx) and not ctx.policy.paused_scale_out
 
 

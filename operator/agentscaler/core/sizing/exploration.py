@@ -2,17 +2,17 @@
 
 A pod may have 64 workers, and yet serve only 10 runs at full speed. Its *capacity* is the number of concurrent
 runs that it is known or assumed to serve at full speed. Until a concurrency ceiling is found, the service keeps
-about enough pods that each holds no more than that. `replicas_for_capacity` returns this lower bound on the replicas.
+about enough pods that each has no more than that. `replicas_for_capacity` returns this lower bound on the replicas.
 
-The capacity rises only after some pod has held more runs without slowing down. There are two ways to get there:
+The capacity rises only after some pod has had more runs without slowing down. There are two ways to get there:
 
 - If the gates share their queue, they fill one pod, the *scout*, beyond the capacity (see `scout`). The service
   then keeps all the pods that this capacity requires.
-- Otherwise, the load balancer fills all pods alike. The service then gets slightly fewer pods, so that each holds
+- Otherwise, the load balancer fills all pods alike. The service then gets slightly fewer pods, so that each has
   slightly more than the capacity. This is called *overfilling*.
 
 Example: one pod has a capacity of 8 runs, and all pods together have 40 runs. With a scout, the service needs 5 pods
-plus headroom. Without one, it gets 4 pods, so that each holds 10 runs.
+plus headroom. Without one, it gets 4 pods, so that each has 10 runs.
 
 In this module, a *load* is always the number of running and queued runs in all pods together.
 """
@@ -35,7 +35,7 @@ from agentscaler.core.sizing.proposal import replicas_for
 from agentscaler.core.sizing.scout import has_scout, usual_trial_runs
 
 MAX_OVERFILL_FACTOR = 1.3
-"""The most runs that overfilled pods may hold, as a multiple of the capacity.
+"""The most runs that overfilled pods may have, as a multiple of the capacity.
 
 It is less than what a scout tries, because a mistake slows the runs of all pods.
 """
@@ -87,7 +87,7 @@ def _most_replicas_now(ctx: DecisionContext) -> int:
 
 
 def _replicas_with_scout(ctx: DecisionContext, load: float, capacity_runs: int, turnover: float) -> int:
-    """Return the replicas that hold the load and some headroom, with each pod at its capacity.
+    """Return the replicas that carry the load and some headroom, with each pod at its capacity.
 
     Example: 40 short runs (a turnover of 1) get headroom for sqrt(40) = 6.3 runs. At 8 runs per pod, a smaller service
     grows to 46.3 / 8, which rounds up to 6 pods. A larger one may shrink to 52.6 / 8, which rounds up to 7.
@@ -115,7 +115,7 @@ def _replicas_without_scout(ctx: DecisionContext, load: float, capacity_runs: in
 
 
 def _may_overfill(ctx: DecisionContext) -> bool:
-    """Return whether every pod may hold more than the capacity. A mistake would slow all runs of the service."""
+    """Return whether every pod may have more than the capacity. A mistake would slow all runs of the service."""
     capacity = ctx.state.capacity
     capacity_runs, source = pod_capacity_with_source(capacity, ctx.policy.workers, ctx.applied_workers)
 

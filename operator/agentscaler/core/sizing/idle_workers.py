@@ -97,18 +97,18 @@ def _can_trade_workers_for_cache(ctx: DecisionContext) -> bool:
 
 
 def _bytes_in_use(ctx: DecisionContext, cache_size: int) -> float:
-    """Return the bytes that the cache may soon hold: twice its present content, up to its size.
+    """Return the bytes that the cache may soon use: twice its present content, up to its size.
 
     A cache that stays almost empty thus costs a pod hardly any workers.
     """
-    held_bytes = ctx.value(SignalName.CACHE_BYTES)
-    if held_bytes is None:
+    used_bytes = ctx.value(SignalName.CACHE_BYTES)
+    if used_bytes is None:
         # Without a series, the agent has no cache. If the query has failed, the cache may well be full.
         has_no_series = ctx.observation.signal(SignalName.CACHE_BYTES).health is Health.EMPTY
         return 0 if has_no_series else cache_size
     if ctx.amount(SignalName.CACHE_EXPIRED_RATE):  # The entries that have expired may return.
         return cache_size
-    return min(cache_size, GROWTH * held_bytes)
+    return min(cache_size, GROWTH * used_bytes)
 
 
 def _worker_demand(ctx: DecisionContext, work: Work, proposed_workers: int) -> _WorkerDemand:

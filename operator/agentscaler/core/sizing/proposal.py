@@ -83,7 +83,7 @@ class _Clamp(NamedTuple):
 
 
 def replicas_for(runs: float, runs_per_pod: float, minimum: int = 1) -> int:
-    """Return the replicas that hold this many runs, rounded up. Even an infinite load gives a finite count."""
+    """Return the replicas that have room for this many runs, rounded up. Even an infinite load gives a finite count."""
     exact_replicas = min(runs / runs_per_pod, REPLICA_COUNT_BOUND)
     return max(ceil(exact_replicas - ROUNDING_ERROR), minimum)
 
@@ -133,8 +133,8 @@ def _binding_constraints(
 ) -> Iterator[BindingConstraint]:
     """Yield the binding constraint, then the constraint that would bind without it, and so on until none is left.
 
-    The user thus sees in advance what would hold the setting next. In the module's example, raising the maximum of 6
-    would give 8 replicas and not 3, because stabilization would then bind.
+    The user thus sees in advance what would constrain the setting next. In the module's example, raising the maximum of
+    6 would give 8 replicas and not 3, because stabilization would then bind.
     """
     # A constraint binds only while the final value differs from the proposed one. Two constraints can cancel each other
     # out.

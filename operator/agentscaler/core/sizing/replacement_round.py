@@ -155,7 +155,7 @@ def _wait_for_drain(ctx: DecisionContext, replacement: Replacement) -> Replaceme
 
 
 def _has_recovered(pod: PodMemory, replacement: Replacement) -> bool:
-    """Return whether the pod is known to hold far less memory than when the round began."""
+    """Return whether the pod is known to use far less memory than when the round began."""
     return 0 < (pod.held_bytes or 0) < RECOVERED_SHARE * replacement.held_bytes
 
 

@@ -4,11 +4,11 @@
     scale in to   (highest need of the last minutes + one more standard deviation) / runs per pod
 
 The standard deviation is that of the number of runs, which arrive at random. A scale-out starts only when the current
-pods can no longer hold the load. There is thus a range of replica counts in which nothing changes, so that the count
+pods can no longer carry the load. There is thus a range of replica counts in which nothing changes, so that the count
 does not follow every scrape. If the user sets the HPA's field `behavior`, its windows and tolerances do that instead.
 
 Example: 100 short runs need room for 113 with their `headroom`. At 8 runs per pod, that is 15 pods. Twelve pods cannot
-hold the runs and their reserve of 3 %, so they become 15. Thirteen pods can, so they stay. More than 16 pods become 16.
+carry the runs and their reserve of 3 %, so they become 15. Thirteen pods can, so they stay. More than 16 become 16.
 
 Invariant: while the load is unknown, this module proposes no scale-in. The exception is a service whose minimum is
 zero, which `scale_to_zero` handles.

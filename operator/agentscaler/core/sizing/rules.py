@@ -4,7 +4,7 @@ A *constraint* only bounds the count, and has its texts in `constraints.causes` 
 has the texts of all other rules, and no logic. docs/reference/replica-rules.md is generated from both kinds, and `make
 check` fails if that page omits a rule.
 
-Example: a broker holds 50 jobs, and a pod handles 10. The rule `external-demand` proposes 5 replicas. The user can
+Example: a broker has 50 jobs, and a pod handles 10. The rule `external-demand` proposes 5 replicas. The user can
 change that with `targetPerReplica`.
 """
 
@@ -55,7 +55,7 @@ class Rule(Enum):
     )
     """Keep the busiest pod within its memory if nothing limits its runs."""
     PEAK_RUNS = (Reason.DEMAND,), "If a pod can serve more runs, set spec.tuning.workers.initial to that number."
-    """Keep pods of unknown capacity clearly below the most runs that one has been seen to hold."""
+    """Keep pods of unknown capacity clearly below the most runs that one has been seen to have."""
     PILE_UP = (Reason.DEMAND,), "Wait for the result of the test, and check why runs have become slow."
     """Test whether more pods help while slow runs pile up inside the agent."""
 

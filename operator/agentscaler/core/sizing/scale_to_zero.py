@@ -2,8 +2,8 @@
 
 A service can have a minimum of zero replicas in three ways:
 
-- It may *sleep*. A gate without an agent, the *standby*, then holds new requests until a pod has started.
-- It is a *queue worker*, whose pods take jobs from a message broker. The broker holds new jobs.
+- It may *sleep*. A gate without an agent, the *standby*, then parks new requests until a pod has started.
+- It is a *queue worker*, whose pods take jobs from a message broker. The broker keeps new jobs.
 - A schedule sets the minimum to zero for certain hours.
 
 The module `replicas` calls this one only if the minimum is zero and there is no *external demand*, which is work such

@@ -1,8 +1,8 @@
 """How many concurrent runs should one pod try, to find out whether all pods could serve more?
 
 A pod's *capacity* is the number of concurrent runs that it is known or assumed to serve at full speed. If no pod
-ever held more, the operator could never learn that fewer pods would do. Gates that share their queue therefore send new
-runs to one pod, the *scout*, until it holds more than that. This is a *trial*. If the number is too high, only the
+ever had more, the operator could never learn that fewer pods would do. Gates that share their queue therefore send new
+runs to one pod, the *scout*, until it has more than that. This is a *trial*. If the number is too high, only the
 scout's runs are slower.
 
 This module chooses the number. The gates choose the pod, and `estimators.concurrency` judges the result.

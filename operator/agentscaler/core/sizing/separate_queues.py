@@ -1,11 +1,11 @@
 """How much more room does a service need if each pod has its own queue?
 
 A load balancer that picks pods at random lets runs queue at one pod while another has idle workers. Each pod must then
-meet the queue-wait objective on its own, so on average it may hold fewer runs than it has workers.
+meet the queue-wait objective on its own, so on average it may have fewer runs than it has workers.
 
 The answer is in *slots*, like that of `headroom`, which calls this module. A slot is room for one run in one pod.
 
-Example: a pod with 8 workers may hold 5.2 runs on average, so 100 runs need 19.2 pods. The slots are later divided by
+Example: a pod with 8 workers may have 5.2 runs on average, so 100 runs need 19.2 pods. The slots are later divided by
 the 8 runs per pod to get the replicas, so the result is 19.2 * 8 = 154 slots.
 """
 

@@ -18,7 +18,7 @@ slots, or 15 pods. The window of 3 minutes keeps those, and sqrt(113) = 11 more 
 Terms:
 
 - The *need* is the number of replicas that the service requires now, before any bound or delay applies.
-- A *slot* is one worker of one pod, and holds one run. 15 pods with 8 workers each have 120 slots.
+- A *slot* is one worker of one pod, and serves one run. 15 pods with 8 workers each have 120 slots.
 - A *surge* is a queue that takes longer to clear than the queue-wait objective allows.
 """
 

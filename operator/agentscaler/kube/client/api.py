@@ -34,11 +34,11 @@ MAX_LIST_BYTES: Final = 24 * 2**20
 """Size limit of one LIST response. It keeps the time for one page within `_READ_SECONDS`."""
 
 _READ_THREADS = 64
-"""They start on demand. A read that has missed its deadline holds one until its connection times out."""
+"""They start on demand. A read that has missed its deadline occupies one until its connection times out."""
 _MAX_CONCURRENT_READS = 12
 _MAX_READS_OF_NAMESPACE = 8
 _WRITE_THREADS = 256
-"""They start on demand. Each namespace with a hanging admission webhook holds one until its write times out."""
+"""They start on demand. Each namespace with a hanging admission webhook occupies one until its write times out."""
 _MAX_CONCURRENT_WRITES = 8
 _MAX_WRITES_OF_NAMESPACE = 6
 _MAX_WAITING = 4 * _MAX_CONCURRENT_WRITES  # above this, writes that can wait are postponed

@@ -20,7 +20,7 @@ from agentscaler.sidecar.identity import identity_of
 from agentscaler.sidecar.peers import service_name, service_spec
 from agentscaler.sidecar.resources import with_platform
 from agentscaler.sidecar.running import CONTAINER, args_of, sidecar_of
-from agentscaler_gate.defaults import PODS_VARIABLE, STANDBY_HOLD_SECONDS, UID_VARIABLE
+from agentscaler_gate.defaults import PODS_VARIABLE, STANDBY_PARK_SECONDS, UID_VARIABLE
 
 LABEL: Final = STANDBY_LABEL
 BACKENDS: Final = "agentscaler.dev/backends"
@@ -30,7 +30,7 @@ _GRACE_SECONDS: Final = 3600
 """A standby that has been replaced by pods keeps forwarding its streams and WebSockets for this long."""
 _MAX_OVERLAP_SECONDS: Final = 300
 """The longest overlap of two standbys in a rollout. It must be below the Deployment's progress deadline."""
-_MIN_HELD: Final = 100
+_MIN_PARKED: Final = 100
 _POD_FIELDS: Final = ("serviceAccountName", "imagePullSecrets", "securityContext", "priorityClassName")
 _MESHES: Final = ("istio.io", "linkerd.io")
 _PROBES: Final = ("readinessProbe", "livenessProbe", "startupProbe")
@@ -53,7 +53,7 @@ def standby_deployment(record: AgentDeploymentRecord, gate: Gate, template: Body
     """
     metadata, pod, selector = template.get("metadata") or {}, template["spec"], {LABEL: record.name}
     annotations = (metadata.get("annotations") or {}).items()
-    hold_seconds = (gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_HOLD_SECONDS
+    park_seconds = (gate.sleep and gate.sleep.max_hold_seconds) or STANDBY_PARK_SECONDS
     source = {"path": "backends", "fieldRef": {"fieldPath": f"metadata.annotations['{BACKENDS}']"}}
     return {
         "apiVersion": "apps/v1",
@@ -68,7 +68,7 @@ def standby_deployment(record: AgentDeploymentRecord, gate: Gate, template: Body
         "spec": {
             "replicas": 1,
             # A terminating standby finds pods only through DNS, and the first request often follows a deployment.
-            "minReadySeconds": min(hold_seconds, _MAX_OVERLAP_SECONDS),
+            "minReadySeconds": min(park_seconds, _MAX_OVERLAP_SECONDS),
             "revisionHistoryLimit": 0,
             "selector": {"matchLabels": selector},
             "template": {
@@ -110,7 +110,7 @@ def _container(pod: Body, gate: Gate, image: str, record: AgentDeploymentRecord)
     declared = [each for container in pod["containers"] for each in container.get("ports") or ()]
     args = replace(
         args_of(pod),
-        queue_size=max(gate.queue_size or 0, _MIN_HELD),
+        queue_size=max(gate.queue_size or 0, _MIN_PARKED),
         max_hold_seconds=gate.sleep.max_hold_seconds if gate.sleep is not None else None,
         ignored_paths=(gate.sleep and gate.sleep.ignored_paths) or (),
     )

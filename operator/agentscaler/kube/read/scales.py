@@ -107,7 +107,7 @@ class Scales:
         return read if read is not None and is_valid else _Read(None, None)
 
     async def _retry(self, resource: Resource) -> None:
-        """Send one read at a time to an API, because a read that hangs holds a thread. Namespaces take turns."""
+        """Send one read at a time to an API, because a read that hangs occupies a thread. Namespaces take turns."""
         turns = self._to_retry[resource]
         while turns:
             namespace = next(iter(turns))

@@ -198,7 +198,7 @@ class Workload:
 
     @property
     def lacks_common_quota(self) -> bool:
-        """Whether a quota refuses its pods, and not for an extended resource such as a GPU, which no standby holds."""
+        """Whether a quota refuses its pods, and not for an extended resource such as a GPU, which no standby uses."""
         return "exceeded quota" in self.failure and not _EXTENDED_RESOURCE.search(self.failure)
 
     @property

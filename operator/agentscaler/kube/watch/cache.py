@@ -1,4 +1,4 @@
-"""A watch cache of one kind. It holds parsed values, and only of the objects that somebody wants.
+"""A watch cache of one kind. It stores parsed values, and only of the objects that somebody wants.
 
 Of every other object that its watches deliver, it keeps only the name. That is enough to know whether a new query needs
 a read, and it means that unrelated objects cost almost no memory, however large they are.

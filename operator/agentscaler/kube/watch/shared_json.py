@@ -38,7 +38,7 @@ class SharedJson:
             kind = type(value)
             if kind is str:
                 return pooled(value, value) if len(value) <= _MAX_LENGTH else value
-            # A container is identified by its members' ids, which stay valid while the pool holds the container.
+            # A container is identified by its members' ids, which stay valid while the pool keeps the container.
             if kind is dict and depth:
                 members = {share(key, 0): share(each, depth - 1) for key, each in value.items()}
                 return pooled((dict, *members, *map(id, members.values())), members) if containers else members

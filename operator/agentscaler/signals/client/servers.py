@@ -154,11 +154,11 @@ class Server:
         return max(3.0 * self.interval_seconds, 10.0)
 
     def window(self, seconds: int) -> int:
-        """Return the window to use instead of `seconds`: the next fixed window that holds enough scrapes."""
+        """Return the window to use instead of `seconds`: the next fixed window that contains enough scrapes."""
         return rate_window(seconds, self.interval_seconds)
 
 
 def rate_window(seconds: int, interval_seconds: int) -> int:
-    """Return the shortest fixed window that covers `seconds` and holds enough scrapes at this interval."""
+    """Return the shortest fixed window that covers `seconds` and contains enough scrapes at this interval."""
     shortest = max(seconds, MIN_SCRAPES_IN_WINDOW * interval_seconds)
     return next((window for window in WINDOWS_SECONDS if window >= shortest), WINDOWS_SECONDS[-1])

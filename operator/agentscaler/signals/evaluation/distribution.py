@@ -30,7 +30,7 @@ def counts(result: Iterable[Any], namespace_label: str) -> dict[tuple[str, str],
 
     Args:
         result: Rows of an instant query.
-        namespace_label: The label that holds the namespace.
+        namespace_label: The label that contains the namespace.
     """
     classic: dict[tuple[str, str], list[tuple[float, float]]] = {}
     native: dict[tuple[str, str], Counts] = {}

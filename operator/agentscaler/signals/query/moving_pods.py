@@ -20,7 +20,7 @@ from agentscaler.signals.query.promql import Dialect, one_of, tagged, union
 from agentscaler.signals.query.scrapes import UP
 
 LEVEL: Final = "concurrency"
-"""The label that holds the level."""
+"""The label that contains the level."""
 MOVED: Final = "cohortMoved"
 """Row for each pod whose counters may have moved: its `Movement`."""
 EXPORTING: Final = "cohortPods"
@@ -82,7 +82,7 @@ def scope_of(movements: Mapping[Pod, Movement], exporting_pods: float) -> Scope:
 
     def names(wanted: Movement) -> Names:
         found = [name for (_, name), movement in movements.items() if wanted in movement]
-        # A label can hold any text, and an invalid expression would fail the query for all namespaces.
+        # A label can contain any text, and an invalid expression would fail the query for all namespaces.
         if len(found) > max_pods or not all(map(_POD_NAME.fullmatch, found)):
             return None
         return tuple(sorted(set(found)))

@@ -20,7 +20,7 @@ MAX_NAMESPACES: Final = 250
 SIGNAL: Final = "signal"
 """The label that distinguishes the result rows of one query."""
 OBJECT: Final = "obj"
-"""The label that holds the name of the Deployment."""
+"""The label that contains the name of the Deployment."""
 NEEDS_QUOTES: Final = (
     "this server does not support names with characters other than letters, digits and '_'; "
     "rename it in the scrape configuration, or upgrade to Prometheus 3"

@@ -52,7 +52,7 @@ def test_operator_killed_repeatedly_in_a_spike_never_reduces_capacity(stage: Run
     service.until(lambda: service.lowest("agent_worker_limit") > 2, "more workers applied")
 
 
-def test_capacity_is_held_without_series_or_prometheus_while_the_load_falls(stage: RunningOperator) -> None:
+def test_capacity_is_kept_without_series_or_prometheus_while_the_load_falls(stage: RunningOperator) -> None:
     service = growing(stage, "spiky")
     service.until_condition("Ready", "True")
     service.load(BUSY)

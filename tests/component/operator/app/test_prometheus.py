@@ -1,4 +1,4 @@
-"""With a slow, rejecting, failing or corrupt Prometheus, the operator holds capacity and later recovers."""
+"""With a slow, rejecting, failing or corrupt Prometheus, the operator keeps capacity and later recovers."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def decided_by_memory(stage: RunningOperator, service: Service, since: float) ->
             yield decision["settings"]["workers"]
 
 
-def test_prometheus_faults_hold_capacity_until_they_end(stage: RunningOperator, services: dict[Fault, Service]) -> None:
+def test_prometheus_faults_keep_capacity_until_they_end(stage: RunningOperator, services: dict[Fault, Service]) -> None:
     before = {fault: service.seen()[-1] for fault, service in services.items()}
     since = time.time()
     stage.proxy.break_all()

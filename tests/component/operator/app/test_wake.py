@@ -14,7 +14,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, PODS
 from agentscaler.kube.manifests.owned_objects import TOUCHED, deployment
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL, standby_deployment
 from agentscaler.kube.watch.store import project
-from agentscaler_gate.command import STANDBY_HOLD_SECONDS
+from agentscaler_gate.command import STANDBY_PARK_SECONDS
 from harness.administrator import is_true
 from harness.process import free_port, wait_until
 from tests.support import ROOT
@@ -78,7 +78,7 @@ def service(cluster, namespace, tmp_path):
         one.process.kill()
 
 
-def test_held_runs_start_their_pods_and_the_standby_learns_the_addresses(service):
+def test_parked_runs_start_their_pods_and_the_standby_learns_the_addresses(service):
     with ThreadPoolExecutor(9) as pool:
         for _ in range(9):
             pool.submit(requests.post, f"{service.url}/run", timeout=SLOW_SECONDS)
@@ -111,13 +111,13 @@ def test_a_sleeping_service_stays_ready_and_unwritten_without_prometheus(service
     assert service.status()["conditions"] == before["conditions"]
 
 
-def test_a_standby_that_is_replaced_during_sleep_outlasts_the_requests_that_it_holds(service):
+def test_a_standby_that_is_replaced_during_sleep_outlasts_its_parked_requests(service):
     labels = {"spec": {"template": {"metadata": {"labels": {"version": "2"}}}}}
     path, standby = AGENT_DEPLOYMENTS.path(service.namespace, "one"), DEPLOYMENTS.path(service.namespace, "one-standby")
     service.cluster.request("PATCH", standby, {"spec": {"minReadySeconds": 0}}, MERGE).raise_for_status()
     service.cluster.request("PATCH", path, labels, MERGE).raise_for_status()
     service.until(lambda: "version" in service.cluster.get(standby)["spec"]["template"]["metadata"]["labels"], "labels")
-    assert service.cluster.get(standby)["spec"].get("minReadySeconds") == STANDBY_HOLD_SECONDS
+    assert service.cluster.get(standby)["spec"].get("minReadySeconds") == STANDBY_PARK_SECONDS
 
 
 def test_a_stopped_service_loses_its_standby(service):

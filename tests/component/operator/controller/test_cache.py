@@ -16,9 +16,9 @@ async def test_evicting_cache_grows_in_steps_and_reports_the_reason(stage: Stage
     # Fitting the memory per run needs samples at different concurrencies.
     for number in range(40):
         busy = 1.0 + number % 4
-        held = (163 + 20 * busy) * MEBIBYTE
+        used = (163 + 20 * busy) * MEBIBYTE
         stage.agents.values |= {SignalName.IN_FLIGHT: busy, SignalName.IN_FLIGHT_MAX: busy}
-        stage.agents.values |= {SignalName.MEMORY_MAX_BYTES: held, SignalName.MEMORY_MEAN_BYTES: held}
+        stage.agents.values |= {SignalName.MEMORY_MAX_BYTES: used, SignalName.MEMORY_MEAN_BYTES: used}
         stage.report()
         await stage.tick()
     await stage.until(lambda: stage.tuning()["cache"]["maxBytes"] == 128 * MEBIBYTE, "a larger cache")

@@ -67,14 +67,14 @@ def replicas(stage):
     return stage.deployment()["spec"]["replicas"]
 
 
-async def until_floor_holds(stage):
+async def until_floor_applies(stage):
     await stage.until(lambda: stage.condition("ScalingLimited").get("reason") == "NoRunsYet", "the floor")
     assert replicas(stage) == FOUND
 
 
 async def test_a_timer_that_stops_early_keeps_the_pods_until_whole_runs_are_named(stage):
     await adopt(stage, "stream", rate=0.8)
-    await until_floor_holds(stage)
+    await until_floor_applies(stage)
     assert "Requests take about 0.08 s" in stage.condition("ScalingLimited")["message"]
     status = stage.status()
     assert (status["diagnosis"], status["lastDecision"]["reason"]) == ("WorkNotVisible", "NoRunsYet")
@@ -96,7 +96,7 @@ async def test_an_object_that_an_earlier_operator_has_stored_needs_the_proof_too
     core = {"has_seen_run": True, **dict.fromkeys(("found_replicas", "kept_replicas", "release"))}
     stage.merge(f"{AGENT_DEPLOYMENTS.path(stage.namespace, 'one')}/status", {"status": {"memory": {"core": core}}})
     stage.start()
-    await until_floor_holds(stage)
+    await until_floor_applies(stage)
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ async def test_slow_uploads_beside_status_202_remove_no_pod(stage, image, spec):
 
 async def test_slow_uploads_remove_no_pod_if_the_exporter_records_status_202_as_2xx(stage):
     await adopt(stage, "fastapi-jobs", rate=0.8)
-    await until_floor_holds(stage)
+    await until_floor_applies(stage)
     await stage.until(lambda: "exact status codes" in stage.condition("ObjectivesMet")["message"], "the remedy")
     assert replicas(stage) == FOUND
 
@@ -126,7 +126,7 @@ async def test_an_ordinary_agent_whose_exporter_records_2xx_scales_in(stage):
 
 async def test_the_found_count_survives_a_new_deployment_and_yields_to_kubectl_scale(stage):
     await adopt(stage, "stream", rate=0.8)
-    await until_floor_holds(stage)
+    await until_floor_applies(stage)
     path = DEPLOYMENTS.path(stage.namespace, "one")
     stage.cluster.request("DELETE", path).raise_for_status()
     await stage.tick(2)
@@ -162,13 +162,13 @@ async def test_completions_that_stop_keep_the_pods_until_a_gauge_shows_that_none
     await stage.tick(3)
     before = replicas(stage)
     stage.services["one"].rate = 0.0
-    await stage.until(lambda: stage.condition("ScalingLimited").get("reason") == "WorkNotVisible", "the hold")
-    held_at = stage.now
+    await stage.until(lambda: stage.condition("ScalingLimited").get("reason") == "WorkNotVisible", "the constraint")
+    kept_at = stage.now
     assert replicas(stage) >= before >= FOUND
     assert stage.conditions()["ObjectivesMet"] == "Unknown"
     assert "spec.signals.overrides.inFlight" in stage.condition("ObjectivesMet")["message"]
 
     stage.adopt("one", tuning=TUNING, signals={"overrides": {"inFlight": {"metric": "open_chats", "kind": "Gauge"}}})
     await stage.until(lambda: replicas(stage) == 1, "a scale-in")
-    assert stage.now - held_at < 400
+    assert stage.now - kept_at < 400
     assert stage.conditions()["ObjectivesMet"] == "True"

@@ -30,7 +30,7 @@ def set_mode(stage: Stage, mode: str) -> None:
 
 
 def serve(stage: Stage, runs: float, *, pods: int = 1) -> None:
-    """Let pods without a limit hold these runs each."""
+    """Let pods without a limit have these runs each."""
     stage.agents.values |= {
         SignalName.WORKER_LIMIT: float(NO_LIMIT),
         SignalName.IN_FLIGHT: runs * pods,

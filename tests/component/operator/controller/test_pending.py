@@ -30,7 +30,7 @@ async def test_pending_pods_go_first_and_wait_for_nothing(stage: Stage, monkeypa
             return decision
         return replace(decision, settings=replace(decision.settings, replicas=1, workers=500))
 
-    # No pod reports its runs or the new workers. Either would hold the removal of a ready pod.
+    # No pod reports its runs or the new workers. Either would block the removal of a ready pod.
     monkeypatch.setattr(decisions, "decide", fewer_pods_with_more_workers)
     await stage.tick()
     assert stage.deployment()["spec"]["replicas"] == 1

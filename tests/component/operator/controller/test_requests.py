@@ -141,10 +141,10 @@ async def test_manual_zero_takes_precedence_over_a_schedule(blind: Stage) -> Non
     await until_size(blind, 3)
 
 
-async def held_at_three(stage: Stage, reason: str, **spec) -> None:
+async def kept_at_three(stage: Stage, reason: str, **spec) -> None:
     """Grow a service to three pods, end its load, and wait until this reason blocks its scale-in."""
 
-    def is_held() -> bool:
+    def is_kept() -> bool:
         steps = stage.records.of(stage.namespace, "one")[-1]["decision"]["steps"]
         return any((step["knob"], step["reason"]) == ("replicas", reason) for step in steps)
 
@@ -155,18 +155,18 @@ async def held_at_three(stage: Stage, reason: str, **spec) -> None:
     await stage.until_rolled_out()
     stage.agents.values = calm
     stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
-    await stage.until(is_held, f"a scale-in that {reason} blocks")
+    await stage.until(is_kept, f"a scale-in that {reason} blocks")
     assert await sizes_in(stage, 15) == [3] * 15
 
 
 async def test_stateful_pods_are_removed_only_on_request(stage: Stage) -> None:
-    await held_at_three(stage, "HoldingState", statefulness="inMemory")
+    await kept_at_three(stage, "HoldingState", statefulness="inMemory")
     scale(stage, 2)
     await until_size(stage, 2)
 
 
 async def test_idle_service_scales_in_only_when_not_paused(stage: Stage) -> None:
-    await held_at_three(stage, "Paused", pausedScaleIn=True)
+    await kept_at_three(stage, "Paused", pausedScaleIn=True)
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"pausedScaleIn": False}})
     await until_size(stage, 1)
 

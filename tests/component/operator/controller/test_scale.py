@@ -83,7 +83,7 @@ async def quiet(stage: Stage, replicas: int) -> None:
     await stage.settle()
 
 
-def assert_held_by(stage: Stage, cause: str, size: int) -> None:
+def assert_constrained_by(stage: Stage, cause: str, size: int) -> None:
     """The latest decision keeps the replicas, names the cause, and is reproduced from its record."""
     record = from_json(stage.records.of(stage.namespace, "one")[-1])
     assert (record.decision.settings.replicas, record.decision.binding_constraints[0].limit, record.held) == (
@@ -97,13 +97,13 @@ def assert_held_by(stage: Stage, cause: str, size: int) -> None:
 async def test_scale_in_that_waits_for_workers_is_announced_once(stage: Stage) -> None:
     await quiet(stage, 3)
     size = stage.deployment()["spec"]["replicas"]
-    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the held scale-in")
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the blocked scale-in")
     stage.agents.in_flight = {pod["metadata"]["name"]: 0.0 for pod in stage.pods()}
     more = {"spec": {"tuning": {"workers": {"min": 100, "max": 100}}}}
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), more)
     for _ in range(4):
         await stage.tick()
-        assert_held_by(stage, "waiting-for-report", size)
+        assert_constrained_by(stage, "waiting-for-report", size)
         assert stage.condition("AbleToScale")["reason"] == "WaitingForReport"
     assert stage.tuning()["workers"]["maxConcurrent"] == 100
     assert stage.deployment()["spec"]["replicas"] == size
@@ -114,27 +114,27 @@ async def test_scale_in_that_waits_for_workers_is_announced_once(stage: Stage) -
         assert sum(f"replicas {size} -> 1" in text for text in texts) == 1
 
 
-async def test_lower_maximum_is_applied_during_a_hold(stage: Stage) -> None:
+async def test_lower_maximum_is_applied_while_scale_in_is_blocked(stage: Stage) -> None:
     await quiet(stage, 3)
-    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the constraint")
     stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, "one"), {"spec": {"tuning": {"replicas": {"max": 2}}}})
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] == 2, "the new maximum")
     await stage.tick(2)
-    assert_held_by(stage, "unknown-pod-runs", 2)
+    assert_constrained_by(stage, "unknown-pod-runs", 2)
 
 
-async def test_scale_in_is_held_while_runs_per_pod_are_unknown(stage: Stage) -> None:
+async def test_scale_in_is_blocked_while_runs_per_pod_are_unknown(stage: Stage) -> None:
     await quiet(stage, 3)
     size = stage.deployment()["spec"]["replicas"]
-    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the hold")
+    await stage.until(lambda: stage.condition("AbleToScale").get("reason") == "HoldingUnknown", "the constraint")
     records, events = stage.status().get("records"), stage.events()
-    assert_held_by(stage, "unknown-pod-runs", size)
+    assert_constrained_by(stage, "unknown-pod-runs", size)
     tracked = stage.loop._scheduler.objects[stage.object()["metadata"]["uid"]]
     assert tracked.state is not None
     tokens = tracked.state.cut_budget_runs
     await stage.tick(3)
     assert stage.deployment()["spec"]["replicas"] == size
-    assert stage.status().get("records") == records, "a held scale-in is not recorded as a change"
+    assert stage.status().get("records") == records, "a blocked scale-in is not recorded as a change"
     assert stage.events() == events
     assert tracked.state.cut_budget_runs >= tokens, "it uses none of the budget for interrupted runs"
 
@@ -161,7 +161,7 @@ async def test_spec_replicas_is_applied_although_another_write_fails(
     assert stage.condition("AbleToScale")["reason"] == "WriteFailed"
 
 
-async def test_held_spec_replicas_is_reported_on_every_pass_and_survives_a_restart(stage: Stage) -> None:
+async def test_blocked_spec_replicas_is_reported_on_every_pass_and_survives_a_restart(stage: Stage) -> None:
     slow = {"intervalSeconds": 15, "replicas": {"min": 1, "max": 20}}
     stage.apply(tuning=slow | {"workers": {"min": 4, "max": 4}}, replicas=3)
     await stage.settle()

@@ -10,7 +10,7 @@ import pytest
 from agentscaler.kube.client.paths import POD_DISRUPTION_BUDGETS, PODS, REPLICA_SETS, SERVICES
 from agentscaler.kube.manifests.standby import BACKENDS, LABEL
 from harness.kubelet_status import STARTUP_ANNOTATION
-from tests.support.controller.sleep_stage import HOLD_SECONDS, TEMPLATE, Sleeper, version
+from tests.support.controller.sleep_stage import PARK_SECONDS, TEMPLATE, Sleeper, version
 
 FAILED = ("False", "WakeFailed")
 RECREATE = {"spec": {"strategy": {"type": "Recreate", "rollingUpdate": None}}}
@@ -105,7 +105,7 @@ async def test_the_old_version_of_an_adopted_deployment_starts_for_a_request_or_
     if is_called:
         service.gates.request = "POST /run"
     else:
-        stage.now += HOLD_SECONDS
+        stage.now += PARK_SECONDS
     await service.until(lambda: len(service.pods()) == 2 and service.serving(), "a pod of each version")
     await service.idle()
     assert (set(startups()), len(service.serving())) == ({None, "1000000"}, 1)
@@ -125,7 +125,7 @@ async def test_a_request_does_not_start_the_old_version_while_the_new_one_starts
     await service.until(lambda: stage.deployment()["status"].get("updatedReplicas"), "a pod of the new version")
     await stage.tick(4)
     assert old_replicas(stage) == 0
-    stage.now += HOLD_SECONDS - 2 * 1500  # The rest of the hold is for the old version.
+    stage.now += PARK_SECONDS - 2 * 1500  # The rest of the wait is for the old version.
     await stage.tick(2)
     assert old_replicas(stage) == 1
 
@@ -148,7 +148,7 @@ async def test_a_broken_template_that_replaces_all_pods_at_once_is_tried_and_rep
     service.restart()
     await service.until(service.pods, "a pod without a request")
     service.set_idle(400.0)  # The gate of a broken agent runs, and is unused.
-    stage.now += HOLD_SECONDS
+    stage.now += PARK_SECONDS
     await service.until(lambda: service.condition("Ready") == service.condition("Sleeping") == FAILED, "the failure")
     await service.until(lambda: service.backends().get("failed"), "a standby that fails health checks")
     assert "WakeFailed" in problems(stage)
@@ -240,7 +240,7 @@ async def test_a_standby_that_takes_the_quota_is_stopped_despite_a_spec_error(st
         else:
             stack.enter_context(service.unknown_field())
         await service.until(lambda: not service.replicas("one-standby"), "the stop of the standby")
-        # A standby that has not read of the failure would hold requests, and the quota, for minutes.
+        # A standby that has not read of the failure would park requests and use the quota for minutes.
         assert json.loads(stage.get(path)["metadata"]["annotations"][BACKENDS])["failed"]
         stage.merge(path, {"metadata": {"finalizers": None}})
         await service.until(service.serving, "a pod")
@@ -315,7 +315,7 @@ async def test_a_new_template_does_not_wait_for_an_old_pod_that_hangs(stage):
     service.change(template=version("agent:2"))
     changed_at = stage.now
     await service.until(lambda: service.serving() == ["agent:2"], "the new version")
-    assert stage.now - changed_at < HOLD_SECONDS
+    assert stage.now - changed_at < PARK_SECONDS
 
 
 @pytest.mark.full
@@ -343,7 +343,7 @@ async def test_the_standby_stays_while_the_node_pool_of_the_agent_is_empty(stage
     stage.merge(service.deployment_path, RECREATE)
     stage.merge(service.deployment_path, {"spec": {"template": {"spec": {"nodeSelector": {"accelerator": "l4"}}}}})
     await service.until(lambda: "Unschedulable" in str(service.pods()), "a pod without a node")
-    stage.now += HOLD_SECONDS
+    stage.now += PARK_SECONDS
     await service.until(lambda: service.backends().get("failed"), "the failure")
     await stage.tick(4)
     assert service.replicas("one-standby") == 1

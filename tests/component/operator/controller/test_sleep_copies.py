@@ -1,6 +1,6 @@
 """Two copies of a service get the same random actions, and only one may sleep. Both must serve the same requests.
 
-The API server, its controllers and the reconcile loop are real. The standby is a model that holds a request until a
+The API server, its controllers and the reconcile loop are real. The standby is a model that parks a request until a
 pod is ready, as `gate/test_standby.py` shows of the real one. A client retries while the Service has no endpoint.
 """
 
@@ -27,7 +27,7 @@ def is_excepted(failure, actions, *, adopted):
     if failure == NO_GOOD_POD:
         # Kubernetes starts the new template of an adopted Deployment first, and its pod takes the only free quota.
         return adopted and "broken_rollout" in actions and "quota" in actions
-    # The pod can only start once the standby has gone, and the request that it held goes with it.
+    # The pod can only start once the standby has gone, and the request that it parked goes with it.
     return failure == NO_QUOTA and "quota" in actions
 
 

@@ -48,17 +48,17 @@ def names(stage: Stage) -> set[str]:
     return {pod["metadata"]["name"] for pod in stage.pods("app=web")}
 
 
-async def until_held(stage: Stage, label: str) -> str:
+async def until_constrained(stage: Stage, label: str) -> str:
     """Wait for a decision with this binding constraint, check that it replays, and return its summary."""
 
-    def held() -> Any:
+    def constrained() -> Any:
         records = [from_json(each) for each in stage.records.of(stage.namespace, "one")][-1:]
         return next(
             (each for each in records if [kept.limit for kept in each.decision.binding_constraints][:1] == [label]),
             None,
         )
 
-    record = await stage.until(held, f"the constraint {label}")
+    record = await stage.until(constrained, f"the constraint {label}")
     assert decide(*record.inputs()) == record.decision
     return str(record.decision.summary)
 
@@ -81,17 +81,17 @@ async def test_stateful_set_shrinks_down_to_its_highest_busy_ordinal(stage: Stag
     stage.agents.in_flight = {"web-7": 0.0, "web-8": 0.0, "web-9": 0.0, "web-10": 1.0}
     adopt(stage, STATEFUL_SET)
     await stage.settle()
-    assert "would remove pod web-10 next" in await until_held(stage, "busy-ordinal")
+    assert "would remove pod web-10 next" in await until_constrained(stage, "busy-ordinal")
     assert replicas(stage) == 4
     assert (stage.condition("AbleToScale")["reason"], stage.conditions()["Ready"]) == ("Draining", "True")
     (owner,) = stage.config_map()["metadata"]["ownerReferences"]
     assert (owner["apiVersion"], owner["kind"], stage.status()["selector"]) == ("apps/v1", "StatefulSet", "app=web")
 
     stage.agents.in_flight = {"web-7": 0.0, "web-8": 1.0, "web-9": 0.0}
-    await until_held(stage, "unknown-pod-runs")
+    await until_constrained(stage, "unknown-pod-runs")
     stage.agents.in_flight["web-10"] = 0.0
     await stage.until(lambda: names(stage) == {"web-7", "web-8"}, "the removal of the two idle pods")
-    assert "web-8" in await until_held(stage, "busy-ordinal")
+    assert "web-8" in await until_constrained(stage, "busy-ordinal")
     assert replicas(stage) == 2
     assert not any(DELETION_COST in pod["metadata"].get("annotations", {}) for pod in stage.pods("app=web"))
 
@@ -108,7 +108,7 @@ async def test_ordered_stateful_set_removes_the_next_pod_after_the_draining_one(
     adopt(stage, STATEFUL_SET)
     await stage.until(lambda: "web-2" not in names(stage), "the removal of a pod whose run is short")
     await stage.tick(3)
-    await until_held(stage, "previous-ordinal")
+    await until_constrained(stage, "previous-ordinal")
     assert replicas(stage) == 2
     stage.merge(last, {"metadata": {"finalizers": None}})
     await stage.until(lambda: replicas(stage) == 1, "the next pod")
@@ -130,7 +130,7 @@ async def test_custom_resource_is_scaled_once_it_can_be(stage: Stage, monkeypatc
     pools.add_pods("ant", "bee", "cat")
     stage.agents.in_flight = {"ant": 0.0, "bee": 1.0, "cat": 0.0}
     await stage.settle()
-    assert "the runs of pod bee" in await until_held(stage, "busy-pod")
+    assert "the runs of pod bee" in await until_constrained(stage, "busy-pod")
     assert (pools.size, stage.status()["readyReplicas"]) == (3, 3)
     assert from_json(stage.records.of(stage.namespace, "one")[-1]).target.memory_limit_bytes == 2**30
     with Cluster(str(stage.cluster.kubeconfig)) as cluster:

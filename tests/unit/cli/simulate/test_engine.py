@@ -177,7 +177,7 @@ def test_a_request_kept_waiting_into_an_outage_is_a_violation() -> None:
     assert (w.state.ints[layout.VIOLATIONS], w.state.ints[layout.UNAVOIDABLE]) == (1, 0)
 
 
-def test_calls_that_hang_hold_their_worker_for_half_a_minute() -> None:
+def test_calls_that_hang_use_their_worker_for_half_a_minute() -> None:
     given = workload([0.0, 1.0], 5.0, outages=[(0.0, 1.0, 1.0)], kind_draw=0.9)
     w = world(given, 1, ONE_SLOT)
     w.advance(300.0)

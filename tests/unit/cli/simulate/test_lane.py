@@ -56,7 +56,7 @@ def test_calls_wait_for_a_place_outside_the_queue_and_count_only_in_cohorts(rout
     assert w.view().cohort_counters(quick=True)[:, layout.COHORT_RUNS].sum() == 6
 
 
-def test_a_call_in_the_lane_holds_no_worker() -> None:
+def test_a_call_in_the_lane_uses_no_worker() -> None:
     assert list(finished(service([(1, 10), (2, QUICK), (2.1, 10)], workers=2)).wait) == [0, 0, 0]
 
 

@@ -44,7 +44,7 @@ def test_the_clairvoyant_lies_between_the_fluid_bound_and_the_best_constant() ->
     case = prepare(trace(), Variant(), 0)
     assert case.clairvoyant_hours is not None
     constant = static_replicas(case.workload, MODEL) * case.workload.duration_seconds / 3600
-    fluid = case.workload.held_seconds(MODEL).sum() / MODEL.parallel_runs / 3600
+    fluid = case.workload.busy_seconds(MODEL).sum() / MODEL.parallel_runs / 3600
     assert fluid < case.clairvoyant_hours <= constant
 
 

@@ -36,7 +36,7 @@ def test_a_broken_image_stalls_only_its_trials(state):
     assert updated("aabbccddee", **state) == MAX_TRIALS
 
 
-def test_a_namespace_with_broken_pods_does_not_hold_up_the_others():
+def test_a_namespace_with_broken_pods_does_not_delay_the_others():
     updates = GateUpdates("new")
     updates.note(deployment("a", "new", rolling_out=True), 0)
     assert not updates.takes_turn(deployment("a"), WriteProgress().template, 1, 0)

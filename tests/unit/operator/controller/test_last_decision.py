@@ -10,7 +10,7 @@ import pytest
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.status import document
 from agentscaler.controller.status.facts import Inputs
-from agentscaler.controller.status.last_decision import LASTING_HOLDS, SHOWN_SECONDS
+from agentscaler.controller.status.last_decision import LASTING_CONSTRAINTS, SHOWN_SECONDS
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.model.decision import BindingConstraint
 from agentscaler.core.model.settings import SettingName
@@ -22,7 +22,7 @@ AT = document.rfc3339(START)
 SCALED = {"at": AT, "reason": "Demand", "summary": "replicas 3 -> 2: the load needs 2 replicas"}
 
 
-def holding(old: Status, reason: Reason, seconds: float, why: str = "why") -> Inputs:
+def constrained(old: Status, reason: Reason, seconds: float, why: str = "why") -> Inputs:
     """Return the inputs of a pass that changes nothing."""
     made = inputs(old, now=START + seconds)
     assert made.decision is not None
@@ -36,10 +36,10 @@ def status_of(made: Inputs) -> Status:
 
 
 def after(old: Status, reason: Reason, seconds: float = SHOWN_SECONDS) -> Status:
-    return status_of(holding(old, reason, seconds))
+    return status_of(constrained(old, reason, seconds))
 
 
-def test_a_hold_leaves_the_status_when_it_has_ended() -> None:
+def test_a_constraint_leaves_the_status_when_it_has_ended() -> None:
     old = after({}, Reason.HOLDING_UNKNOWN, 0)
     assert not document.needs_write(after(old, Reason.HOLDING_UNKNOWN, 3600), old)
     new = after(old, Reason.STEADY)
@@ -48,8 +48,8 @@ def test_a_hold_leaves_the_status_when_it_has_ended() -> None:
     assert not document.is_urgent(new, old)
 
 
-@pytest.mark.parametrize("reason", sorted(LASTING_HOLDS))
-def test_a_lasting_hold_replaces_a_change_which_stays_in_the_records(reason: Reason) -> None:
+@pytest.mark.parametrize("reason", sorted(LASTING_CONSTRAINTS))
+def test_a_lasting_constraint_replaces_a_change_which_stays_in_the_records(reason: Reason) -> None:
     records = [SCALED | {"from": {"replicas": 3}, "to": {"replicas": 2}}]
     old = after({"lastDecision": SCALED, "records": records}, reason, SHOWN_SECONDS - 1)
     assert old["lastDecision"] == SCALED
@@ -58,20 +58,20 @@ def test_a_lasting_hold_replaces_a_change_which_stays_in_the_records(reason: Rea
 
 
 @pytest.mark.parametrize("reason", [Reason.STEADY, Reason.STABILIZED, Reason.WITHIN_TOLERANCE])
-def test_a_brief_hold_causes_no_write(reason: Reason) -> None:
+def test_a_brief_constraint_causes_no_write(reason: Reason) -> None:
     for old in (after({}, Reason.STEADY, 0), after({"lastDecision": SCALED}, Reason.STEADY, 0)):
         assert not document.needs_write(after(old, reason, 3600), old)
 
 
 def test_the_minimum_of_the_spec_does_not_replace_a_change() -> None:
-    made = holding({"lastDecision": SCALED}, Reason.BOUNDED_MIN, 3600)
+    made = constrained({"lastDecision": SCALED}, Reason.BOUNDED_MIN, 3600)
     assert made.decision is not None
     minimum = BindingConstraint(SettingName.REPLICAS, Cause.MINIMUM.label, 2, Reason.BOUNDED_MIN, "the minimum is 2")
     made = replace(made, decision=replace(made.decision, binding_constraints=(minimum,)))
     assert status_of(made)["lastDecision"] == SCALED
 
 
-def test_a_flapping_hold_causes_few_writes() -> None:
+def test_a_flapping_constraint_causes_few_writes() -> None:
     status = after({}, Reason.STEADY, 0)
     writes = 0
     for number in range(1, 41):
@@ -81,23 +81,23 @@ def test_a_flapping_hold_causes_few_writes() -> None:
     assert 0 < writes <= 600 / SHOWN_SECONDS
 
 
-def test_the_status_is_built_again_when_a_hold_is_due() -> None:
+def test_the_status_is_built_again_when_a_constraint_is_due() -> None:
     old = after({}, Reason.STEADY, 0)
-    early, due = (holding(old, Reason.BOUNDED_MIN, seconds) for seconds in (15, SHOWN_SECONDS))
+    early, due = (constrained(old, Reason.BOUNDED_MIN, seconds) for seconds in (15, SHOWN_SECONDS))
     due = replace(due, record=early.record)
     assert document.basis(early, outcome(early), "f1") != document.basis(due, outcome(due), "f1")
 
 
-def test_a_hold_follows_an_edit_of_the_spec() -> None:
+def test_a_constraint_follows_an_edit_of_the_spec() -> None:
     old = after({}, Reason.BOUNDED_MIN, 0) | {"observedGeneration": 2}
-    new = status_of(holding(old, Reason.BOUNDED_MIN, 15, "the minimum is 2"))
+    new = status_of(constrained(old, Reason.BOUNDED_MIN, 15, "the minimum is 2"))
     assert new["lastDecision"]["summary"] == "no change: the minimum is 2"
 
 
 def test_first_values_of_settings_that_the_pods_lack_are_forgotten() -> None:
     first = {"at": AT, "reason": "Initial", "summary": "cache unset -> 256Mi, circuitBreaker unset -> 50 %"}
     old = {"lastDecision": first, "records": [first | {"from": {}, "to": {"cache": {}, "circuitBreaker": {}}}]}
-    made = holding(old, Reason.STEADY, 15)
+    made = constrained(old, Reason.STEADY, 15)
     assert status_of(made)["lastDecision"] == first
     assert made.resolved is not None
     recognized = replace(made.resolved, absent=frozenset({SettingName.CACHE, SettingName.CIRCUIT_BREAKER}))

@@ -35,20 +35,20 @@ def build(made: Inputs, **changes: Any) -> dict[str, Any]:
     return built
 
 
-def held(built: dict[str, Any]) -> dict[str, tuple[str, str]]:
+def conditions_of(built: dict[str, Any]) -> dict[str, tuple[str, str]]:
     return {each["type"]: (each["status"], each["reason"]) for each in built["conditions"]}
 
 
 def test_pass_that_updates_the_template_already_reports_the_rollout() -> None:
-    assert held(build(inputs(), writes=("deployment",)))["Reconciling"] == ("True", "RollingOut")
+    assert conditions_of(build(inputs(), writes=("deployment",)))["Reconciling"] == ("True", "RollingOut")
 
 
 def test_healthy_service_is_ready() -> None:
     built = build(inputs())
-    assert held(built)["Ready"] == ("True", "Available")
-    assert held(built)["Reconciling"] == ("False", "Stable")
-    assert held(built)["Stalled"][0] == "False"
-    assert held(built)["AbleToScale"] == ("True", "ReadyToScale")
+    assert conditions_of(built)["Ready"] == ("True", "Available")
+    assert conditions_of(built)["Reconciling"] == ("False", "Stable")
+    assert conditions_of(built)["Stalled"][0] == "False"
+    assert conditions_of(built)["AbleToScale"] == ("True", "ReadyToScale")
     assert built["observedGeneration"] == 3
     assert (built["replicas"], built["readyReplicas"]) == (2, 2)
     assert built["selector"] == "agentscaler.dev/name=one"
@@ -101,7 +101,9 @@ OF_LEAKS = {"MemoryLeak"}
 
 
 def test_every_condition_is_there_from_the_first_write() -> None:
-    assert set(held(build(inputs()))) == {str(kind) for kind in ConditionType} - OF_GATES - OF_QUEUES - OF_LEAKS
+    assert (
+        set(conditions_of(build(inputs()))) == {str(kind) for kind in ConditionType} - OF_GATES - OF_QUEUES - OF_LEAKS
+    )
 
 
 def with_occasional_condition(made: Inputs, *, reported: bool) -> Inputs:
@@ -115,15 +117,15 @@ def with_occasional_condition(made: Inputs, *, reported: bool) -> Inputs:
 
 def test_condition_is_removed_when_the_core_stops_reporting_it() -> None:
     old = build(with_occasional_condition(inputs(), reported=True))
-    assert held(old)["ObjectiveUnreachable"][0] == "True"
+    assert conditions_of(old)["ObjectiveUnreachable"][0] == "True"
     new = build(with_occasional_condition(inputs(old), reported=False))
-    assert set(held(old)) - set(held(new)) == {"ObjectiveUnreachable"}
+    assert set(conditions_of(old)) - set(conditions_of(new)) == {"ObjectiveUnreachable"}
     assert document.needs_write(new, old)
 
 
 def test_condition_of_the_core_stays_while_there_is_no_decision() -> None:
     old = build(with_occasional_condition(inputs(), reported=True))
-    assert held(build(inputs(old, decided=False)))["ObjectiveUnreachable"][0] == "True"
+    assert conditions_of(build(inputs(old, decided=False)))["ObjectiveUnreachable"][0] == "True"
 
 
 def test_drifting_numbers_cause_no_write() -> None:
@@ -203,8 +205,8 @@ def test_decision_fields_are_kept_without_a_decision() -> None:
     old = build(inputs())
     problem = Problem(Reason.TARGET_UNAVAILABLE, "the target cannot be read now: everything is held")
     new = build(inputs(old, decided=False, now=START + 15), problem=problem)
-    assert held(new)["ObjectiveUnreachable"] == held(old)["ObjectiveUnreachable"]
-    assert held(new)["ScalingActive"] == ("False", "TargetUnavailable")
+    assert conditions_of(new)["ObjectiveUnreachable"] == conditions_of(old)["ObjectiveUnreachable"]
+    assert conditions_of(new)["ScalingActive"] == ("False", "TargetUnavailable")
     assert new["lastDecision"] == old["lastDecision"]
     assert new["memory"] == old["memory"]
 
@@ -217,48 +219,48 @@ def test_pod_counts_are_kept_when_the_read_fails(reason: Reason) -> None:
     new = build(unseen, problem=Problem(reason, "why", stalled=reason is not Reason.TARGET_UNAVAILABLE), replicas=None)
     for count in ("replicas", "readyReplicas", "selector", "settings"):
         assert new[count] == old[count]
-    assert held(new)["Conflict"] == held(old)["Conflict"]
-    assert held(new)["Ready"][1] == reason
+    assert conditions_of(new)["Conflict"] == conditions_of(old)["Conflict"]
+    assert conditions_of(new)["Ready"][1] == reason
 
 
 def test_service_without_data_is_not_ready() -> None:
     blind = build(inputs(build(inputs()), Observation(START + 15), now=START + 15))
-    assert held(blind)["MetricsAvailable"][0] == "False"
-    assert held(blind)["Ready"] == ("False", "SignalsEmpty")
+    assert conditions_of(blind)["MetricsAvailable"][0] == "False"
+    assert conditions_of(blind)["Ready"] == ("False", "SignalsEmpty")
 
 
 def test_waiting_pods_are_reconciling_and_stay_ready_until_they_are_overdue() -> None:
     old = build(inputs())
     waiting = replace(DELIVERED, state=DeliveryState.WAITING, waiting=True)
     new = build(inputs(old), delivered=waiting)
-    assert held(new)["Ready"][0] == "True"
-    assert held(new)["Reconciling"] == ("True", "WaitingForReport")
+    assert conditions_of(new)["Ready"][0] == "True"
+    assert conditions_of(new)["Reconciling"] == ("True", "WaitingForReport")
     late = build(inputs(old), delivered=replace(waiting, overdue=True))
-    assert held(late)["Ready"] == ("False", "WaitingForReport")
+    assert conditions_of(late)["Ready"] == ("False", "WaitingForReport")
 
 
 def test_settings_that_were_never_reported_are_not_ready() -> None:
     built = build(inputs(), delivered=replace(DELIVERED, state=DeliveryState.WAITING, waiting=True, applied=None))
-    assert held(built)["Ready"] == ("False", "WaitingForReport")
+    assert conditions_of(built)["Ready"] == ("False", "WaitingForReport")
 
 
 def test_unknown_signals_are_not_ready() -> None:
     built = build(inputs(observation=Observation(START)))
-    assert held(built)["Ready"][0] == "False"
-    assert held(built)["MetricsAvailable"][0] == "False"
+    assert conditions_of(built)["Ready"][0] == "False"
+    assert conditions_of(built)["MetricsAvailable"][0] == "False"
 
 
 def test_conflict_is_reported_and_blocks_scaling() -> None:
     conflict = ConflictFacts(Reason.FOREIGN_AUTOSCALER, "HorizontalPodAutoscaler ns/x scales the target as well")
     built = build(inputs(seen=live(conflict=conflict)))
-    assert held(built)["Conflict"] == ("True", "ForeignAutoscaler")
-    assert held(built)["AbleToScale"] == ("False", "HoldingConflict")
+    assert conditions_of(built)["Conflict"] == ("True", "ForeignAutoscaler")
+    assert conditions_of(built)["AbleToScale"] == ("False", "HoldingConflict")
 
 
 def test_forbidden_autoscaler_list_blocks_nothing() -> None:
     made = inputs(seen=live(hidden_autoscalers="may not list horizontalpodautoscalers"))
     assert blockers.find(made.record, made.live) is None
-    assert held(build(made))["Conflict"] == ("Unknown", "Forbidden")
+    assert conditions_of(build(made))["Conflict"] == ("Unknown", "Forbidden")
 
 
 @pytest.mark.parametrize(
@@ -269,7 +271,10 @@ def test_ability_to_scale_is_unknown_only_if_the_target_cannot_be_read(
 ) -> None:
     made = inputs(decided=False, seen=LiveState(known=known, problems=(Problem(reason, "why", stalled=True),)))
     built = build(made, problem=blockers.find(made.record, made.live))
-    assert (held(built)["AbleToScale"], held(built)["Stalled"]) == ((status, reason), ("True", reason))
+    assert (conditions_of(built)["AbleToScale"], conditions_of(built)["Stalled"]) == (
+        (status, reason),
+        ("True", reason),
+    )
 
 
 def test_two_objects_on_one_target_block_the_younger() -> None:
@@ -338,4 +343,4 @@ def test_reconciling_reports_a_few_unschedulable_pods_at_once(age: float, reason
     unscheduled = {"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}
     pod = pod_facts({"metadata": {"uid": "p", "name": "one-6"}, "status": {"conditions": [unscheduled]}})
     built = build(inputs(seen=live(6, 4, pods=(replace(pod, created_at=START - age),))), replicas=6)
-    assert (held(built)["Ready"][0], held(built)["Reconciling"]) == ("True", ("True", reason))
+    assert (conditions_of(built)["Ready"][0], conditions_of(built)["Reconciling"]) == ("True", ("True", reason))

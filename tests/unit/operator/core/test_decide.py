@@ -41,7 +41,7 @@ from tests.support.core.worlds import (
     cache_bytes,
     condition,
     observe,
-    without_hold,
+    without_stabilization,
     workers,
 )
 
@@ -94,7 +94,7 @@ class TestDemand:
         assert loop.ticks(70, in_flight=0.0, in_flight_max=0.0, **idle).settings.replicas == 1
 
     def test_partial_metrics_can_scale_out(self) -> None:
-        loop = Loop(without_hold())
+        loop = Loop(without_stabilization())
         loop.ticks(30)
         seen = observe(loop.now + 5, **SPIKE)
         signals = {
@@ -263,12 +263,12 @@ class TestModes:
         assert loop.tick(memory_max_bytes=2000.0 * MEBIBYTE).settings == before
 
     def test_pausing_one_direction_allows_the_other(self) -> None:
-        loop = Loop(replace(without_hold(), paused_scale_in=True))
+        loop = Loop(replace(without_stabilization(), paused_scale_in=True))
         loop.ticks(20)
         high = loop.tick(**FLOOD).settings.replicas
         assert high > 2
         assert loop.ticks(60).settings.replicas == high
-        loop.policy = replace(without_hold(), paused_scale_out=True)
+        loop.policy = replace(without_stabilization(), paused_scale_out=True)
         low = loop.ticks(60).settings.replicas
         assert low < high
         assert loop.tick(**FLOOD).settings.replicas == low

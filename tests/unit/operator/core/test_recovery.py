@@ -21,14 +21,14 @@ from tests.support.core.worlds import (
     BUSY,
     FOOTPRINT,
     MEBIBYTE,
-    NO_HOLD,
+    NO_STABILIZATION,
     POLICY,
     SPIKE,
     TARGET,
     Loop,
     condition,
     observe,
-    without_hold,
+    without_stabilization,
     workers,
 )
 
@@ -42,7 +42,7 @@ def test_unscraped_pod_is_reported() -> None:
 
 
 def test_recovery_is_the_reason_only_after_the_metrics_have_returned() -> None:
-    loop = Loop(without_hold(), replace(TARGET, replicas=8, ready_replicas=8))
+    loop = Loop(without_stabilization(), replace(TARGET, replicas=8, ready_replicas=8))
     assert loop.ticks(60, pods_reporting=7.0, targets=7.0, targets_up=7.0).reason is Reason.HOLDING_UNKNOWN
     assert loop.ticks(3).reason is Reason.HOLDING_RECOVERY
     assert loop.target.replicas == 8
@@ -151,7 +151,7 @@ def test_slow_startup_extends_stabilization() -> None:
 
 
 def test_scale_in_waits_a_full_window_after_partial_metrics() -> None:
-    for behavior in (NO_HOLD, None):
+    for behavior in (NO_STABILIZATION, None):
         loop = Loop(replace(POLICY, replicas=replace(POLICY.replicas, behavior=behavior)))
         loop.ticks(40, **BUSY)
         before = loop.target.replicas
@@ -163,7 +163,7 @@ def test_scale_in_waits_a_full_window_after_partial_metrics() -> None:
         assert loop.now - recovered >= POLICY.window_seconds
 
 
-def test_rate_limit_hold_ends_when_its_counter_disappears() -> None:
+def test_rate_limit_constraint_ends_when_its_counter_disappears() -> None:
     loop = Loop(target=replace(TARGET, memory_limit_bytes=16 * 1024 * MEBIBYTE))
     loop.ticks(40, in_flight=8.0)
     loop.ticks(60, in_flight=4.0, upstream_429_rate=2.0)
@@ -221,7 +221,7 @@ def test_replicas_compensate_for_undelivered_workers() -> None:
 
 def test_scale_in_waits_a_full_window_after_a_gap_in_decisions() -> None:
     """The API server was unavailable, so the load during that time is unknown."""
-    loop = Loop(without_hold(replace(POLICY, replicas=ReplicaPolicy(min=1, max=20))))
+    loop = Loop(without_stabilization(replace(POLICY, replicas=ReplicaPolicy(min=1, max=20))))
     size = loop.ticks(180, **BUSY).settings.replicas
     assert size > 2
     assert loop.tick(seconds=300.0).settings.replicas == size

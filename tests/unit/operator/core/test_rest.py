@@ -203,9 +203,9 @@ def test_a_leak_in_an_unused_service_is_found():
             for last in loop.decisions[-1:]
             for each in last.conditions
         ):
-            held = (300 + 0.4 * len(loop.decisions)) * MEBIBYTE
-            assert held < 700 * MEBIBYTE
-            idle(loop, 1, memory_max_bytes=held, memory_mean_bytes=held)
+            used = (300 + 0.4 * len(loop.decisions)) * MEBIBYTE
+            assert used < 700 * MEBIBYTE
+            idle(loop, 1, memory_max_bytes=used, memory_mean_bytes=used)
         found_after.append(len(loop.decisions))
     assert decider.repeats
     assert 0 <= found_after[1] - found_after[0] <= 1  # A leak that is found in a rest is reported in the next pass.

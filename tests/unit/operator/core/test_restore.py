@@ -12,12 +12,14 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.restore import restore
 from tests.support.core.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe
 
-HOLD_SECONDS = 300
+STABILIZATION_SECONDS = 300
 PATIENT = replace(
     POLICY,
     replicas=replace(
         POLICY.replicas,
-        behavior=Behavior(scale_up=ScalingRules(), scale_down=ScalingRules(stabilization_window_seconds=HOLD_SECONDS)),
+        behavior=Behavior(
+            scale_up=ScalingRules(), scale_down=ScalingRules(stabilization_window_seconds=STABILIZATION_SECONDS)
+        ),
     ),
 )
 
@@ -34,7 +36,7 @@ def restarted(loop: Loop, past: tuple[Observation, ...], applied: Settings | Non
     loop.state = restore(loop.policy, loop.target, past, kept, applied=applied)
 
 
-def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_window() -> None:
+def test_a_peak_before_the_restart_keeps_replicas_for_the_whole_stabilization_window() -> None:
     loop = Loop(PATIENT)
     peak = loop.ticks(40, **BUSY).settings.replicas
     quiet_since = loop.now
@@ -42,16 +44,16 @@ def test_a_peak_before_the_restart_holds_replicas_for_the_whole_stabilization_wi
     restarted(loop, history(loop.now, busy_seconds=120, quiet_seconds=90), loop.state.settings)
     while loop.tick().settings.replicas >= peak:
         pass
-    assert loop.now - quiet_since >= HOLD_SECONDS - 15
+    assert loop.now - quiet_since >= STABILIZATION_SECONDS - 15
 
 
-def test_replicas_found_at_startup_are_held_for_the_whole_window() -> None:
+def test_replicas_found_at_startup_are_kept_for_the_whole_window() -> None:
     loop = Loop(PATIENT, target=replace(TARGET, replicas=8, ready_replicas=8))
     restarted(loop, history(loop.now, busy_seconds=0, quiet_seconds=120), None)
     since = loop.now
     while loop.tick().settings.replicas >= 8:
         pass
-    assert loop.now - since >= HOLD_SECONDS - 15
+    assert loop.now - since >= STABILIZATION_SECONDS - 15
 
 
 def recalled_seconds(

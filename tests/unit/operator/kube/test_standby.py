@@ -21,7 +21,7 @@ from agentscaler.kube.read.neighbors import Neighbors, Service, ServicePort, bud
 from agentscaler.kube.read.workload_parser import deployment_of
 from agentscaler.sidecar.identity import identity
 from agentscaler_gate.fair_queue import FairQueue
-from agentscaler_gate.standby.hold import UNATTENDED_SECONDS, Hold
+from agentscaler_gate.standby.parking import UNATTENDED_SECONDS, Parking
 from agentscaler_gate.standby_messages import Backends, Report
 from agentscaler_gate.transport.address import Address
 from tests.support.api.leaf_checks import case_of, record
@@ -203,38 +203,38 @@ def test_the_state_of_a_standby(pod, poll, ready_at, problem):
 
 
 def test_a_standby_that_no_operator_polls_fails_health_checks_until_it_finds_a_pod():
-    hold = Hold(1)
-    assert (hold.failure, hold.needs_lookup()) == ("", False)
-    hold.polled_at -= UNATTENDED_SECONDS + 1
-    assert ("no operator" in hold.failure, hold.needs_lookup()) == (True, True)
-    assert "does not contact it. An administrator can start a pod with `kubectl scale" in str(hold.expired())
-    hold.pods.from_dns = (Address("10.0.0.1", 80),)
-    assert hold.failure == ""
+    parking = Parking(1)
+    assert (parking.failure, parking.needs_lookup()) == ("", False)
+    parking.polled_at -= UNATTENDED_SECONDS + 1
+    assert ("no operator" in parking.failure, parking.needs_lookup()) == (True, True)
+    assert "does not contact it. An administrator can start a pod with `kubectl scale" in str(parking.expired())
+    parking.pods.from_dns = (Address("10.0.0.1", 80),)
+    assert parking.failure == ""
 
 
-def test_waiting_is_in_vain_after_a_whole_hold_without_a_pod():
-    hold = Hold(1)
-    assert not hold.is_in_vain
-    hold.expired()
-    assert hold.is_in_vain, "an evicted standby then releases its quota"
-    hold.pods.from_dns = (Address("10.0.0.1", 15080),)
-    assert not hold.is_in_vain
+def test_waiting_is_in_vain_after_a_parked_request_has_expired_without_a_pod():
+    parking = Parking(1)
+    assert not parking.is_in_vain
+    parking.expired()
+    assert parking.is_in_vain, "an evicted standby then releases its quota"
+    parking.pods.from_dns = (Address("10.0.0.1", 15080),)
+    assert not parking.is_in_vain
 
 
 async def test_a_free_worker_costs_few_searches_however_many_clients_wait(monkeypatch):
-    hold, pod, searches, search = Hold(100), Address("10.0.0.1", 80), [], FairQueue.next
+    parking, pod, searches, search = Parking(100), Address("10.0.0.1", 80), [], FairQueue.next
     monkeypatch.setattr(FairQueue, "next", lambda *args, **options: searches.append(1) or search(*args, **options))
 
     async def run(client: str) -> None:
-        await hold.wait("a run", is_run=True, until=math.inf, client=client)
-        with hold.sending(pod, is_run=True, client=client):
+        await parking.wait("a run", is_run=True, until=math.inf, client=client)
+        with parking.sending(pod, is_run=True, client=client):
             for _ in range(5):  # the other requests go back to waiting meanwhile
                 await asyncio.sleep(0)
 
     runs = [asyncio.create_task(run("batch" if number < 30 else f"user {number}")) for number in range(60)]
     await asyncio.sleep(0)
-    hold.pods.follow(Backends(ready=(pod,), workers=2))
-    hold.refresh()
+    parking.pods.follow(Backends(ready=(pod,), workers=2))
+    parking.refresh()
     await asyncio.gather(*runs)
     assert len(searches) <= 2 * len(runs)
 

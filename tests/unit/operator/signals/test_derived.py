@@ -14,7 +14,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.signals.evaluation.derived import running_work, work_by_pod
 from agentscaler.signals.query.templates import ANSWERING, REQUEST_RATES
-from tests.support.core.worlds import POLICY, PROVEN, START, without_hold
+from tests.support.core.worlds import POLICY, PROVEN, START, without_stabilization
 
 pytestmark = pytest.mark.varies
 
@@ -95,7 +95,7 @@ class Waves:
 
     def play(self, seconds: float, *, busy: bool = True) -> None:
         """Decide every 5 s for this long. Waves continue while `busy` is true."""
-        policy = replace(without_hold(), workers=WorkerPolicy(mode=Mode.OFF, initial=8))
+        policy = replace(without_stabilization(), workers=WorkerPolicy(mode=Mode.OFF, initial=8))
         until, wave = self.now + seconds, self.now
         while self.now < until:
             if busy and self.now >= wave:

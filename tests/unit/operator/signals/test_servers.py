@@ -43,7 +43,7 @@ def test_invalid_server_error_names_field_and_remedy(fields: dict[str, Any], wor
     ("scrape_interval", "asked", "window"),
     [(5, 60, 60), (15, 60, 60), (16, 60, 120), (30, 60, 120), (30, 300, 300), (5, 90, 120), (200, 60, 600)],
 )
-def test_a_window_holds_at_least_four_scrapes(scrape_interval: int, asked: int, window: int) -> None:
+def test_a_window_contains_at_least_four_scrapes(scrape_interval: int, asked: int, window: int) -> None:
     assert Server("main", "http://host", scrape_interval_seconds=scrape_interval).window(asked) == window
 
 

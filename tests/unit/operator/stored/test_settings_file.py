@@ -43,7 +43,7 @@ def test_file_follows_the_contract_and_round_trips(settings: Settings, generatio
 
 
 @given(SETTINGS, GENERATIONS)
-def test_status_holds_the_settings_exactly(settings: Settings, generation: int) -> None:
+def test_status_stores_the_settings_exactly(settings: Settings, generation: int) -> None:
     assert settings_file.from_status(settings_file.to_status(settings, generation)) == (settings, generation)
 
 

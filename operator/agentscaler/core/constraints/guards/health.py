@@ -59,7 +59,7 @@ def failures(ctx: DecisionContext) -> Iterator[Constraint]:
 
 
 def _outage_constraints(ctx: DecisionContext, replicas_before_outage: int) -> Iterator[Constraint]:
-    """Keep the pods that the load needed before the outage, and add no capacity for the runs that it holds up.
+    """Keep the pods that the load needed before the outage, and add no capacity for the runs that it delays.
 
     The exception is a partial outage, in which most calls still succeed. A service that needed 5 pods may then grow to
     4 * 5 = 20, so that hanging runs do not take the workers of those that could succeed.
@@ -76,7 +76,7 @@ def _outage_constraints(ctx: DecisionContext, replicas_before_outage: int) -> It
     yield Constraint(cause, min=minimum)
 
     # If the gates keep new runs in their queues until the provider recovers, the gates of new pods would do the same.
-    more_pods_help = provider.most_calls_succeed(ctx) and not provider.gates_hold_runs(ctx)
+    more_pods_help = provider.most_calls_succeed(ctx) and not provider.gates_keep_runs_queued(ctx)
     growth = DEGRADED_GROWTH if more_pods_help else 1
     # The cap is at least the current count, because it should only stop growth, and never remove a pod.
     yield Constraint(cause, max=max(replicas_before_outage * growth, current), reported=True)

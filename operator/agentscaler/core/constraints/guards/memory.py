@@ -31,7 +31,7 @@ from agentscaler.core.model.settings import SettingName, whole_size
 
 
 def killed_pods(ctx: DecisionContext) -> Iterator[Constraint]:
-    """Keep or add pods after OOM kills that fewer workers cannot prevent, so that each pod holds fewer runs."""
+    """Keep or add pods after OOM kills that fewer workers cannot prevent, so that each pod has fewer runs."""
     replicas = crowding.replicas_after_kills(ctx)
     if replicas:
         yield Constraint(Cause.KILLED_PODS, min=replicas)

@@ -32,12 +32,12 @@ def all_constraints(ctx: DecisionContext) -> tuple[Constraint, ...]:
 def leave_burst_for_new_pods(ctx: DecisionContext) -> Iterator[Constraint]:
     """Lower the workers in a burst, so that runs wait in the shared queue, from which new pods can take them.
 
-    A run that a pod has admitted cannot move to a new pod, but a run in the gates' shared queue can. Holding runs back
-    helps only if pods can be added. This guard therefore asks all other guards for the highest replica count that they
-    allow, which is why it is in this module. Pods that a quota refuses, or that do not start, do not count.
+    A run that a pod has admitted cannot move to a new pod, but a run in the gates' shared queue can. Keeping runs in
+    that queue helps only if pods can be added. This guard therefore asks all other guards for the highest replica count
+    that they allow, which is why it is in this module. Pods that a quota refuses, or that do not start, do not count.
 
     Example: 2 pods have 120 running and queued runs, and at most 10 replicas are allowed. Even with all 10, each pod
-    will hold 12 runs, so the workers are not lowered below 12.
+    will have 12 runs, so the workers are not lowered below 12.
     """
     work = ctx.work
     if work is None:

@@ -117,7 +117,7 @@ def running_jobs(ctx: DecisionContext) -> Iterator[Constraint]:
 
 
 def state_in_memory(ctx: DecisionContext) -> Iterator[Constraint]:
-    """Keep pods that hold state in memory, unless the user removes them by spec.replicas, a bound or a schedule."""
+    """Keep pods that have state in memory, unless the user removes them by spec.replicas, a bound or a schedule."""
     if not ctx.policy.state_in_memory:
         return
     minimum = ctx.current.replicas

@@ -7,7 +7,7 @@ Terms:
 
 - A *guard* is a function that yields *constraints*: lower or upper bounds on a setting, each with a cause that the user
   is shown. Constraints apply after the settings have been sized for the load.
-- A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which holds new
+- A service *sleeps* if it has no pods while it is unused. The *standby* is a gate without an agent, which parks new
   requests until a pod has started.
 - `behavior` is the HPA's field of that name, which limits how fast the replica count changes.
 """
@@ -77,8 +77,8 @@ def full_pause(ctx: DecisionContext) -> Iterator[Constraint]:
 def reachability(ctx: DecisionContext) -> Iterator[Constraint]:
     """Keep or start one pod of a service that may sleep, so that its requests are always served.
 
-    The service may be without pods only if the standby can take their place, and holds no request. Like the user's
-    minimum, this guard overrides a pause. Otherwise a paused, sleeping service would never answer a request.
+    The service may be without pods only if the standby can take their place, and has no parked request. Like the
+    user's minimum, this guard overrides a pause. Otherwise a paused, sleeping service would never answer a request.
     """
     if ctx.policy.replicas.sleep is None:
         return

@@ -109,7 +109,7 @@ def _cap_while_testing_pods(ctx: DecisionContext, work: Work, backlog: Backlog, 
 
 
 def _cap_while_limiting(ctx: DecisionContext, work: Work, backlog: Backlog, workers_without_limit: int) -> int:
-    """Return enough pods to serve the runs within the limit, and to hold the other runs in the queues of their gates.
+    """Return enough pods to serve the runs within the limit, and to keep the other runs in the queues of their gates.
 
     For example, the limit is 25 runs and a pod has a capacity of 8, so 4 pods serve them. The load is 600 runs and a
     gate queues 100, so the load with headroom would need 8 gates. But if 2 runs succeed per second and clients wait for

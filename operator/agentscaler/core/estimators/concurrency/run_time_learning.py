@@ -112,7 +112,7 @@ def _update_long_curve(old: Capacity, cohort: Cohort, main_curve: Curve) -> _Cur
 
 
 def _confirms_ceiling(cohort: Cohort, update: _CurveUpdate, ceiling: int) -> bool:
-    """Return whether a cohort has tested the ceiling, and the ceiling has held."""
+    """Return whether a cohort has tested the ceiling, and the ceiling was confirmed."""
     highest_concurrency = cohort.levels[-1].concurrency
     if highest_concurrency <= ceiling:
         return False

@@ -4,10 +4,10 @@ With a *shared queue*, the gates of a service pass waiting runs to any pod that 
 A run that a pod has admitted stays there, even if it only waits for one of the agent's threads. A pod with many workers
 could thus admit a whole burst, serve it slowly, and leave nothing for the new pods.
 
-During a burst, the operator therefore lowers the workers, and so *holds back* the excess runs in the queue. It does so
+During a burst, the operator therefore lowers the workers, and so keeps the excess runs in the queue. It does so
 only for pods with a low *capacity*. That is the number of runs that a pod is known or assumed to serve at full speed.
 
-Invariant: runs are held back only if they can move to pods that the operator adds, and only as many as the queues hold.
+Invariant: runs are kept queued only if they can move to pods that the operator adds, and only if the queues have room.
 
 Example: 2 pods have 64 workers each, and a capacity of 8 runs. A burst brings 100 runs of 60 s. Each pod admits
 2 * 8 = 16 runs, and the other 68 wait in the shared queue for the new pods.
@@ -31,10 +31,10 @@ The agent may be able to serve more than its known capacity, and the operator ca
 MAX_CAPACITY = 12
 """Pods with a higher capacity than this keep all their workers.
 
-Such a pod finishes all the runs that it has admitted within a few run times, so holding runs back would gain little.
+Such a pod finishes all the runs that it has admitted within a few run times, so queuing runs would gain little.
 """
 BURST_GROWTH = 2
-"""Workers and queues together must hold this multiple of the load, because a burst grows until new pods are ready."""
+"""Workers and queues together need room for this multiple of the load, as a burst grows until new pods are ready."""
 
 
 def burst_workers(ctx: DecisionContext) -> int | None:
@@ -49,7 +49,7 @@ def burst_workers(ctx: DecisionContext) -> int | None:
     """
     work = ctx.work
     capacity_runs = pod_capacity(ctx)
-    if work is None or capacity_runs > MAX_CAPACITY or not _can_hold_back(ctx):
+    if work is None or capacity_runs > MAX_CAPACITY or not _can_keep_runs_queued(ctx):
         return None
     # The operator deliberately lets pods have up to 1.5 times their capacity, to learn whether they can serve more.
     # Such a load is no burst. `sustained_load` is a mean or a prediction, so the load of the newest scrape counts too.
@@ -64,7 +64,7 @@ def burst_workers(ctx: DecisionContext) -> int | None:
     return ceil(max(useful_workers, runs_beyond_queue))
 
 
-def _can_hold_back(ctx: DecisionContext) -> bool:
+def _can_keep_runs_queued(ctx: DecisionContext) -> bool:
     """Return whether queued runs can move to pods that the operator adds, and the workers can return afterwards."""
     return _queued_runs_can_move(ctx) and _controls_pods_and_workers(ctx) and _workers_can_return(ctx)
 

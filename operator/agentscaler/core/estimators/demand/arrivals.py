@@ -27,7 +27,7 @@ from agentscaler.core.model.state import ControllerState
 RECENT_WINDOW_SECONDS = 15
 """The window of `SignalName.ARRIVAL_RATE`."""
 RECENT_SECONDS = 10.0
-"""The least time that the recent rate covers. A window of 15 s holds three scrapes that are 5 s apart."""
+"""The least time that the recent rate covers. A window of 15 s contains three scrapes that are 5 s apart."""
 COUNTED_JUMP_SIGMAS = 4.0
 """A jump of counted arrivals is a rise by this many standard deviations. The test runs every 5 s, so a lower number
 would add pods for chance several times per hour."""

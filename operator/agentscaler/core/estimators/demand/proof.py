@@ -98,7 +98,7 @@ def has_completed_runs(ctx: DecisionContext) -> bool:
     A quick failure counts in the error rate, but it does not show that the metrics time the agent's work.
     """
     shortest_seconds = shortest_run_seconds(ctx)
-    # The mean is proof even without buckets, or with a bucket that holds both quick requests and runs.
+    # The mean is proof even without buckets, or with a bucket that contains both quick requests and runs.
     is_mean_slow = (ctx.observation.at_least(SignalName.SERVICE_TIME) or 0.0) >= shortest_seconds
     shares_above = (1.0 - share for bound, share in ctx.observation.service_buckets if bound >= shortest_seconds)
     slow_share = max(shares_above, default=0.0)

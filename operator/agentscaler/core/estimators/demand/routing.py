@@ -14,7 +14,7 @@ a full pod next to idle workers. Such a scrape counts as 1 if a queue has grown,
 Gates that share their queue also report their *links*: to how many of the other gates each one is connected. Missing
 links are evidence of separate queues too, and they show before any run has had to wait.
 
-Invariant: a queue counts as evidence only if workers are idle at the same time, and no provider holds the runs back.
+Invariant: a queue counts as evidence only if workers are idle at the same time, and no provider delays the runs.
 
 Example: three scrapes show a growing queue next to idle workers. The stranded share rises to 0.05, 0.10 and 0.14, so
 the pods count as having separate queues. `safe_load` then computes the headroom that each pod needs.
@@ -153,7 +153,7 @@ def _evidence_from_peer_links(ctx: DecisionContext, pods: float, stranded_share:
 def _stuck_queue(ctx: DecisionContext, work: Work) -> Sample | None:
     """Return since when a long queue has stood next to a whole pod's idle workers, and its length then; or None.
 
-    A queue is long if it cannot drain within the queue-wait objective, and holds at least half of a
+    A queue is long if it cannot drain within the queue-wait objective, and contains at least half of a
     pod's workers and a quarter of the running runs.
     """
     workers = ctx.amount(SignalName.WORKER_LIMIT)

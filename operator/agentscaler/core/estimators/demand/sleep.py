@@ -1,6 +1,6 @@
 """When may a service without requests have no pods, and when must its standby run?
 
-A service that *sleeps* has no pods. In their place runs the *standby*, a gate without an agent. The standby *holds* the
+A service that *sleeps* has no pods. In their place runs the *standby*, a gate without an agent. The standby *parks* the
 requests that arrive in the meantime: it keeps their connections open, and forwards them once a pod is ready. It also
 reports them, so that the operator starts pods, or *wakes* the service.
 
@@ -12,7 +12,7 @@ of them.
 
 `sleep_conditions` reports the result in the status.
 
-Invariant: a service is without pods only while a ready standby would hold a request and report it.
+Invariant: a service is without pods only while a ready standby would park a request and report it.
 
 Example: a service may sleep after 600 s without use. At that time the standby starts. If it is ready 5 s later and the
 service stays idle, the last pod may be removed after the overlap of 30 s, at 635 s. A request later starts a pod, and
@@ -33,7 +33,7 @@ OVERLAP_SECONDS: Final = 30
 """The shortest time for which the standby and the pods are both ready, so that load balancers know the new endpoint
 before the old one stops. The user can set a longer time for a slow load balancer."""
 _NO_STANDBY: Final = Standby()
-"""The state of a standby that does not run, holds no request and has no problem."""
+"""The state of a standby that does not run, and has neither a parked request nor a problem."""
 
 
 def standby(ctx: DecisionContext) -> Standby:
@@ -154,9 +154,9 @@ def _may_sleep(ctx: DecisionContext) -> bool:
 def _is_still_needed_after_wake(ctx: DecisionContext, replicas: int) -> bool:
     """Return whether a running standby has to stay, because too few pods have been ready for a whole overlap.
 
-    For example, the service wakes with 3 pods, which are ready at 12:00:00, 12:00:10 and 12:00:40. If the standby holds
-    no more requests, it stops 30 s after the first pod, at 12:00:30. If it still holds some, it stays until 30 s after
-    the last pod at most.
+    For example, the service wakes with 3 pods, which are ready at 12:00:00, 12:00:10 and 12:00:40. If the standby has
+    no more parked requests, it stops 30 s after the first pod, at 12:00:30. If it still has some, it stays until 30 s
+    after the last pod at most.
     """
     if not standby(ctx).is_running:
         return False
@@ -167,9 +167,9 @@ def _is_still_needed_after_wake(ctx: DecisionContext, replicas: int) -> bool:
     overlap_seconds = 0 if _harm_of_standby(ctx) else _overlap_seconds(ctx)  # A harmful standby gets no overlap.
     ready_by = ctx.now - overlap_seconds
     overlapped_pods = sum(pod.ready_at is not None and pod.ready_at <= ready_by for pod in ctx.target.pods)
-    # Held requests may be waiting for further pods, so the standby then stays until all pods have overlapped with it.
-    # It stops after that even if it still holds requests. Such a standby evidently cannot reach the pods, and would
-    # keep failing the requests that the load balancer sends to it.
+    # Parked requests may be waiting for further pods, so the standby then stays until all pods have overlapped with it.
+    # It stops after that even if it still has parked requests. Such a standby evidently cannot reach the pods, and
+    # would keep failing the requests that the load balancer sends to it.
     required_pods = replicas if _has_request(ctx) else 1
     return overlapped_pods < required_pods
 

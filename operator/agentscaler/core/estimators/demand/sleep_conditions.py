@@ -1,6 +1,6 @@
 """What should the status of an AgentDeployment say about a service that may sleep?
 
-A service that *sleeps* has no pods. In their place runs the *standby*, a gate without an agent, which holds a request
+A service that *sleeps* has no pods. In their place runs the *standby*, a gate without an agent, which parks a request
 until a pod has started for it. That start is the *wake*. `sleep` makes the decisions, and this module reports them in
 two conditions:
 

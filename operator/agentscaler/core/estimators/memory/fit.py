@@ -54,7 +54,7 @@ def fit(ctx: DecisionContext, *, conservative: bool = False) -> int | None:
     estimated_runs = _estimated_fit(ctx, conservative=conservative)
     if estimated_runs is None:
         return None
-    # The estimate is too low if it blames the runs for memory that they do not use. What pods have held corrects that.
+    # The estimate is too low if it blames the runs for memory that they do not use. Past runs per pod correct that.
     seen_runs = _seen_to_fit(ctx)
     if conservative:
         # `seen_runs` relies on memory that stayed the same with fewer runs. That also happens if runs became larger
@@ -98,10 +98,10 @@ def _runs_if_objective_is_unreachable(ctx: DecisionContext, line: Line) -> float
 
 
 def _seen_to_fit(ctx: DecisionContext) -> int:
-    """Return the most runs that a pod has recently held, if its memory hardly changes when runs start and end; else 0.
+    """Return the most runs that a pod has recently had, if its memory hardly changes when runs start and end; else 0.
 
     The line may have lowered the workers for memory that runs do not use, such as a heap that never shrinks. For
-    example, a pod held 20 runs, now has 5 workers, and uses as much memory as before. The reduction has gained nothing,
+    example, a pod had 20 runs, now has 5 workers, and uses as much memory as before. The reduction has gained nothing,
     so 20 runs count as fitting, as far as the memory limit and the worker cap permit.
     """
     largest_bytes = ctx.value(SignalName.MEMORY_MAX_BYTES)

@@ -36,7 +36,7 @@ def fit_without_line(ctx: DecisionContext) -> int | None:
     exceeds_objective = objective_bytes is not None and ctx.amount(SignalName.MEMORY_MEAN_BYTES) > objective_bytes
     if exceeds_objective and safe_runs:
         # It is unknown whether runs are the cause. If they are not, each reduction would lead to another one. So the
-        # workers fall to no less than half of the most runs that a pod has recently held. That bound never adds any.
+        # workers fall to no less than half of the most runs that a pod has recently had. That bound never adds any.
         peak_runs = ctx.state.footprint.response.peak_runs
         half_of_peak = min(peak_runs / 2, present_workers(ctx))
         return int(min(worker_cap, max(safe_runs, half_of_peak)))

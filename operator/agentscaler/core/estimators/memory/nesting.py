@@ -38,7 +38,7 @@ def extra_runs(ctx: DecisionContext, workers: int | None) -> int | None:
 
 
 def _max_runs_in_pod(ctx: DecisionContext, workers: int) -> float:
-    """Return the most runs that a pod can hold for a short time without failing."""
+    """Return the most runs that a pod can take for a short time without failing."""
     # Start from the cap that OOM kills have caused. Without kills, it is 1,000.
     max_runs = ctx.state.pod_limit.max_workers
 

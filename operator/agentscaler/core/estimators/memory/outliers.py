@@ -4,7 +4,7 @@ Such a run is an *outlier*. The workers are sized for runs of the usual size (se
 can cause an OOM kill. This module keeps a *reserve* below the container's memory limit, and counts the runs that fit
 beside it.
 
-The operator applies the result by adding pods, so that each holds fewer runs. It does not remove workers for it,
+The operator applies the result by adding pods, so that each has fewer runs. It does not remove workers for it,
 because the other pods need their workers to take over the load of a pod that an outlier kills.
 
 The evidence for outliers is the *excess*: the most by which one pod has recently used more memory than its number of

@@ -3,7 +3,7 @@
 The operator lowers the workers, the runs that a pod admits, when memory is short. It takes the size of a run from the
 *memory line*, a regression of memory on runs over about an hour (see `footprint`). That line can blame runs for memory
 that ending a run does not free: a heap or a page cache that grows slowly, or memory that is never returned. That new
-pods hold less than old ones misleads it too. Fewer workers would then cost pods, and free no memory.
+pods use less than old ones misleads it too. Fewer workers would then cost pods, and free no memory.
 
 This module is a second opinion. It looks only at the changes from one scrape to the next, in which slow effects hardly
 show. It compares how far the memory of the largest pod *moves*, up or down, with how far the runs of the busiest pod
@@ -38,11 +38,11 @@ COLLECTED_SHARE = 0.15
 """Memory that falls by this share between two samples, although the runs did not fall, was garbage. Smaller falls are
 treated as noise."""
 PEAK_RUNS_HALF_LIFE_SECONDS = 6 * 3600.0
-"""The half-life of the most runs that a pod has held. `fit` returns workers up to that peak if memory does not follow
+"""The half-life of the most runs that a pod has had. `fit` returns workers up to that peak if memory does not follow
 the runs, so the peak has to outlast a long time with few workers."""
 
 
-def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> MemoryResponse:
+def update_response(ctx: DecisionContext, runs: float, used_bytes: float) -> MemoryResponse:
     """Record how the runs of the busiest pod and the memory of the largest pod have changed since the last sample.
 
     The squares of both changes are added to two decaying sums, so that a rise and a fall do not cancel. The square root
@@ -51,11 +51,11 @@ def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> Mem
     """
     old = ctx.state.footprint.response
     sampled_at = ctx.observation.signal(SignalName.MEMORY_MAX_BYTES).observed_at or ctx.scraped_at
-    sample = (sampled_at, runs, held_bytes)
+    sample = (sampled_at, runs, used_bytes)
     previous_sample = old.last or sample  # The first sample is compared with itself, and so adds no change.
     previous_at, previous_runs, previous_bytes = previous_sample
     run_change = runs - previous_runs
-    byte_change = held_bytes - previous_bytes
+    byte_change = used_bytes - previous_bytes
 
     change_count = old.samples
     run_squares = old.run_squares
@@ -63,7 +63,7 @@ def update_response(ctx: DecisionContext, runs: float, held_bytes: float) -> Mem
     # Only a new memory reading adds a change. Two decisions in a row can see the same reading.
     if sampled_at > previous_at:
         seconds = sampled_at - previous_at
-        risen_share = max(byte_change, 0.0) / max(held_bytes, 1.0)
+        risen_share = max(byte_change, 0.0) / max(used_bytes, 1.0)
         # A gap in the metrics counts as at most a minute per decision, so it does not erase the evidence. `ctx.passes`
         # is the number of decisions that this call stands for. It and `sample_weight` are 1 unless the service is
         # unused.

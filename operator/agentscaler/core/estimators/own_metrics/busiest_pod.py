@@ -1,16 +1,16 @@
-"""How many runs has the busiest pod just held, if the pods export only their own metrics?
+"""How many runs has the busiest pod just had, if the pods export only their own metrics?
 
-`peak` needs that number to learn how many runs a pod can hold. It is easy if the pods have a *gauge*, a metric of their
+`peak` needs that number to learn how many runs a pod can take. It is easy if the pods have a *gauge*, a metric of their
 runs in flight. But some agents export only the sum of their run durations. The growth of that sum per second is a pod's
 mean number of runs, which the operator reads over a *window* of one minute and of five.
 
 Such a mean misleads in two ways, and this module corrects for both. It hides most of the short peaks. And it can be too
 high, because a run adds its whole duration to the window in which it ends, even if it began before that window.
 
-Invariant: the result is a lower bound, so that no pod is credited with runs that it has never held.
+Invariant: the result is a lower bound, so that no pod is credited with runs that it has never had.
 
 Example: runs take 9 s, and the busiest pod shows a mean of 4 runs over 45 s. Up to 0.8 of those may come from runs that
-began before the window, so the pod has held at least 3.2 runs.
+began before the window, so the pod has had at least 3.2 runs.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def has_gauge(ctx: DecisionContext) -> bool:
 
 
 def busiest_pod_runs(ctx: DecisionContext) -> float | None:
-    """Return a lower bound of the runs that the busiest pod has just held, or None if it is unknown.
+    """Return a lower bound of the runs that the busiest pod has just had, or None if it is unknown.
 
     Without a gauge, the function subtracts the largest likely error at the window's edges from the mean. The errors of
     n threads are independent, so their sum grows with sqrt(n). For a mean of 4 runs of 9 s in a window of 45 s, that is

@@ -92,7 +92,7 @@ def verdict_on(ctx: DecisionContext, objective: Objective) -> Verdict | None:
 
 
 def earned_runs(search: Search) -> float:
-    """Return the most runs that a pod is likely to have held at once at the good rate.
+    """Return the most runs that a pod is likely to have had at once at the good rate.
 
     For example, a pod with a mean of 9 runs reaches 9 + 3 * sqrt(9) = 18 now and then. If the result is above the
     default capacity, `core.learn` assumes it as the pod's capacity instead.

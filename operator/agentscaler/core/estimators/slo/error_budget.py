@@ -9,7 +9,7 @@ matter. The short one shows that they continue. It is the *metrics window*, 2 mi
 Invariant: neither one failed run in a quiet minute nor an outage that has ended is a reason to keep pods.
 
 For example, the objective allows 1 % of the runs to fail, and 5 of the last 120 runs have failed. If 10 of the hour's
-3,600 runs have failed, the budget holds. If 50 have, it burns.
+3,600 runs have failed, the service is within its budget. If 50 have, it burns.
 """
 
 from __future__ import annotations

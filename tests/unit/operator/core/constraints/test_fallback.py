@@ -10,11 +10,11 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Fallback, Policy
 from agentscaler.core.model.target import Pod
-from tests.support.core.worlds import BUSY, POLICY, TARGET, Loop, blind, without_hold
+from tests.support.core.worlds import BUSY, POLICY, TARGET, Loop, blind, without_stabilization
 
 
 def falling_back(replicas: int = 6, threshold: int = 3) -> Policy:
-    policy = without_hold(POLICY)
+    policy = without_stabilization(POLICY)
     return replace(policy, replicas=replace(policy.replicas, fallback=Fallback(threshold, replicas)))
 
 

@@ -353,7 +353,7 @@ class TestEarlyResponses:
 
     JOBS = requests(1.0, 2.0, early_response_rate=0.75, idle_time=0.0)
 
-    def held(self, fields=None, **signals):
+    def kept(self, fields=None, **signals):
         loop = adopt(**fields or {"gate": {}})
         decision = run(loop, 20, self.JOBS | signals)
         assert (pods(loop), decision.diagnosis) == (FOUND, Diagnosis.WORK_NOT_VISIBLE)
@@ -361,7 +361,7 @@ class TestEarlyResponses:
         return loop, message(decision)
 
     def test_providers_and_initial_workers_scale_the_jobs_both_ways(self):
-        loop, remedy = self.held()
+        loop, remedy = self.kept()
         assert "spec.gate.providers" in remedy
         assert "spec.tuning.workers.initial" in remedy
         loop.policy = policy(gate={"providers": ["openai"]}, tuning={"replicas": BOUNDS, "workers": {"initial": 4}})
@@ -372,10 +372,10 @@ class TestEarlyResponses:
         assert 2 <= pods(loop) < FOUND
 
     def test_providers_that_the_calls_bypass_count_nothing(self):
-        self.held(provider_call_rate=0.0, background_runs=0.0)
+        self.kept(provider_call_rate=0.0, background_runs=0.0)
 
     def test_calls_to_one_provider_remove_no_pod_while_another_is_bypassed(self):
-        loop, _ = self.held()
+        loop, _ = self.kept()
         loop.policy = policy(gate={"providers": ["openai"]}, tuning={"replicas": BOUNDS, "workers": {"initial": 4}})
         loop.target = replace(loop.target, has_unseen_calls=True)
         run(loop, 20, self.JOBS | {"provider_call_rate": 1.0, "background_runs": 1.0})
@@ -384,10 +384,10 @@ class TestEarlyResponses:
     def test_calls_remove_no_pod_whose_capacity_is_only_assumed(self):
         """Six full pods with 2 threads each have 12 calls, which would seem to fit into two pods."""
         fields = {"gate": {"providers": ["openai"]}, "tuning": {"replicas": BOUNDS}}
-        self.held(fields, provider_call_rate=1.0, background_runs=12.0)
+        self.kept(fields, provider_call_rate=1.0, background_runs=12.0)
 
     def test_the_pods_can_leave_once_the_requests_are_no_runs(self):
-        loop, remedy = self.held()
+        loop, remedy = self.kept()
         assert "spec.gate.runs" in remedy
         assert objectives(run(loop, 10, RUNS | {"early_response_rate": 0.0}))[0] is True
         assert pods(loop) == 1
@@ -435,7 +435,7 @@ class TestCompletionsStop:
         assert objectives(run(loop, 2, silent, has_gauge=False, buckets=self.BUCKETS))[0] is True
         assert pods(loop) == 1
 
-    def test_the_hold_ends_when_runs_complete_again(self):
+    def test_the_constraint_ends_when_runs_complete_again(self):
         loop, _ = self.busy(has_gauge=False)
         run(loop, 5, self.SILENT, has_gauge=False, buckets=self.BUCKETS)
         assert objectives(run(loop, 0.25, self.BUSY, has_gauge=False, buckets=self.BUCKETS))[0] is True

@@ -9,7 +9,7 @@ import pytest
 
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.target import PodLoad, Removal
-from tests.support.core.worlds import FLOOD, TARGET, Loop, without_hold
+from tests.support.core.worlds import FLOOD, TARGET, Loop, without_stabilization
 
 
 def load(service_seconds: float) -> dict[str, Any]:
@@ -24,21 +24,21 @@ def removal(*runs: float, ordered: bool = True, **options: bool) -> Removal:
     return Removal(tuple(PodLoad(f"web-{5 - index}", each) for index, each in enumerate(padded)), ordered, **options)
 
 
-def held(service_seconds: float) -> Loop:
+def kept(service_seconds: float) -> Loop:
     """Return a service with six pods that would scale in now, and has a budget for interrupted runs."""
-    loop = Loop(without_hold(), replace(TARGET, replicas=6, ready_replicas=6, pod_runs_unknown=True))
+    loop = Loop(without_stabilization(), replace(TARGET, replicas=6, ready_replicas=6, pod_runs_unknown=True))
     loop.ticks(40, **load(service_seconds))
     loop.target = replace(loop.target, pod_runs_unknown=False)
     return loop
 
 
 def decided(given: Removal | None, service_seconds: float = 600.0) -> Decision:
-    loop = held(service_seconds)
+    loop = kept(service_seconds)
     loop.target = replace(loop.target, removal=given)
     return loop.tick(**load(service_seconds))
 
 
-def test_busy_highest_ordinal_holds_and_is_named() -> None:
+def test_busy_highest_ordinal_blocks_scale_in_and_is_named() -> None:
     assert decided(None).settings.replicas == 2
     decision = decided(removal(2.0))
     assert (decision.settings.replicas, decision.binding_constraints[0].limit) == (6, "busy-ordinal")
@@ -88,11 +88,11 @@ def test_removed_runs_spend_the_budget() -> None:
     assert busy.state.cut_budget_runs < idle.state.cut_budget_runs
 
 
-def test_hold_yields_to_scale_out_and_to_the_maximum() -> None:
-    loop = held(600.0)
+def test_constraint_yields_to_scale_out_and_to_the_maximum() -> None:
+    loop = kept(600.0)
     loop.target = replace(loop.target, removal=removal(2.0))
     loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, max=4))
     assert loop.tick(**load(600.0)).settings.replicas == 4
-    loop = held(600.0)
+    loop = kept(600.0)
     loop.target = replace(loop.target, removal=removal(2.0))
     assert loop.tick(**FLOOD | {"queue_depth": 2000.0}).settings.replicas > 6

@@ -28,15 +28,15 @@ from tests.support.core.worlds import (
     blind,
     cache_bytes,
     condition,
-    without_hold,
+    without_stabilization,
     workers,
 )
 
 
 class TestUnknown:
     @pytest.mark.parametrize("health", [h for h in Health if h not in {Health.FRESH, Health.IDLE}])
-    def test_missing_metrics_hold_all_settings(self, health: Health) -> None:
-        loop = Loop(without_hold())
+    def test_missing_metrics_keep_all_settings(self, health: Health) -> None:
+        loop = Loop(without_stabilization())
         loop.ticks(30, **BUSY)
         before = loop.decisions[-1].settings
         for _ in range(100):
@@ -45,19 +45,19 @@ class TestUnknown:
         assert condition(decision, ConditionType.SCALING_ACTIVE).status is False
 
     def test_unreadable_target_blocks_only_scale_in(self) -> None:
-        loop = Loop(without_hold())
+        loop = Loop(without_stabilization())
         loop.ticks(30, **BUSY)
         before = loop.decisions[-1].settings
         loop.target = replace(loop.target, remembered=True)
         for _ in range(100):
-            held = loop.tick().settings
-            assert held.replicas >= before.replicas
-            assert (held.workers or 0) >= (before.workers or 0)
+            kept = loop.tick().settings
+            assert kept.replicas >= before.replicas
+            assert (kept.workers or 0) >= (before.workers or 0)
         loop.ticks(5, **{name: 3 * value for name, value in BUSY.items()})
         assert loop.decisions[-1].settings.replicas > before.replicas
 
     def test_after_recovery_a_full_window_passes_before_anything_shrinks(self) -> None:
-        loop = Loop(without_hold())
+        loop = Loop(without_stabilization())
         loop.ticks(30, **BUSY)
         before = loop.target.replicas
         loop.tick(blind())
@@ -66,8 +66,8 @@ class TestUnknown:
             assert loop.now - recovered < POLICY.window_seconds + 5
         assert loop.now - recovered >= POLICY.window_seconds
 
-    def test_all_targets_down_is_dead_and_held(self) -> None:
-        loop = Loop(without_hold())
+    def test_all_targets_down_is_dead_and_keeps_the_settings(self) -> None:
+        loop = Loop(without_stabilization())
         loop.ticks(30, **BUSY)
         before = loop.decisions[-1].settings
         decision = loop.ticks(50, targets_up=0.0, in_flight=0.0, request_rate_60=0.0)
@@ -75,13 +75,13 @@ class TestUnknown:
         assert decision.settings == before
 
     def test_a_restart_does_not_shrink_for_a_full_window(self) -> None:
-        loop = Loop(without_hold(), target=replace(TARGET, replicas=8, ready_replicas=8))
+        loop = Loop(without_stabilization(), target=replace(TARGET, replicas=8, ready_replicas=8))
         for _ in range(POLICY.window_seconds // 5):
             assert loop.tick().settings.replicas == 8
 
 
 class TestDependency:
-    def test_outage_holds_replicas_and_tunes_the_breaker(self) -> None:
+    def test_outage_keeps_replicas_and_tunes_the_breaker(self) -> None:
         loop = Loop()
         loop.ticks(40)
         before = loop.target.replicas
@@ -202,7 +202,7 @@ class TestMemory:
         assert reasons == [Reason.SIGNALS_FRESH, Reason.MEMORY_UNKNOWN, Reason.SIGNALS_FRESH]
 
     def test_cache_shrinks_for_needed_workers(self) -> None:
-        decision = held(workers=20, cache_mebibytes=400).tick(
+        decision = kept(workers=20, cache_mebibytes=400).tick(
             in_flight=36.0,
             in_flight_max=18.0,
             request_rate_60=36.0,
@@ -215,13 +215,13 @@ class TestMemory:
         assert cache_bytes(decision) >= 64 * MEBIBYTE
 
     def test_nothing_grows_while_memory_is_above_its_objective(self) -> None:
-        loop = held(workers=4, cache_mebibytes=400)
+        loop = kept(workers=4, cache_mebibytes=400)
         decision = loop.tick(**(SPIKE | {"memory_max_bytes": 850.0 * MEBIBYTE, "cache_bytes": 390.0 * MEBIBYTE}))
         assert workers(decision) == 4
         assert cache_bytes(decision) < 390 * MEBIBYTE
 
 
-def held(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
+def kept(workers: int, cache_mebibytes: int, most: int = 2) -> Loop:
     """Return 2 pods, with a maximum of `most`, that have these settings and use 150 MiB plus 20 MiB per run."""
     policy = replace(POLICY, replicas=replace(POLICY.replicas, min=2, max=most))
     loop = Loop(policy)

@@ -17,7 +17,7 @@ from agentscaler.core.constraints.schedules import is_active, window
 from agentscaler.core.decide import decide
 from agentscaler.core.model.policy import Policy, ReplicaPolicy, Schedule
 from agentscaler.core.model.state import ControllerState
-from tests.support.core.worlds import BUSY, NO_HOLD, POLICY, START, TARGET, Loop, blind, condition, observe
+from tests.support.core.worlds import BUSY, NO_STABILIZATION, POLICY, START, TARGET, Loop, blind, condition, observe
 from tests.support.effort import examples
 
 pytestmark = pytest.mark.varies
@@ -44,7 +44,7 @@ def schedule(start: str = "13:00", end: str = "15:00", zone: str = "UTC", **fiel
 
 
 def scheduled(*schedules: Schedule, low: int = 1, high: int = 10) -> Policy:
-    return replace(POLICY, replicas=ReplicaPolicy(min=low, max=high, schedules=schedules, behavior=NO_HOLD))
+    return replace(POLICY, replicas=ReplicaPolicy(min=low, max=high, schedules=schedules, behavior=NO_STABILIZATION))
 
 
 def test_window_includes_its_start_and_excludes_its_end() -> None:

@@ -17,12 +17,12 @@ from agentscaler.core.model.policy import Mode, Policy, Schedule
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from tests.property.strategies import stories
-from tests.support.core.worlds import BUSY, POLICY, TARGET, Loop, blind, condition, without_hold
+from tests.support.core.worlds import BUSY, POLICY, TARGET, Loop, blind, condition, without_stabilization
 from tests.support.effort import examples
 
 pytestmark = pytest.mark.varies
 
-STATEFUL = replace(without_hold(POLICY), state_in_memory=True)
+STATEFUL = replace(without_stabilization(POLICY), state_in_memory=True)
 QUIET = {"in_flight": 0.0, "in_flight_max": 0.0, "request_rate_60": 0.0, "request_rate_300": 0.0}
 
 
@@ -134,7 +134,7 @@ def test_request_is_applied_or_reported_as_pending(
             return  # it was applied (even above a lower maximum), or the load added pods
         assert limited(decision)[0]
         assert "spec.replicas requests fewer replicas" in condition(decision, ConditionType.SCALING_LIMITED).message
-    loop = Loop(without_hold(policy), replace(TARGET, replicas=size, ready_replicas=size), memory, now)
+    loop = Loop(without_stabilization(policy), replace(TARGET, replicas=size, ready_replicas=size), memory, now)
     final = loop.ticks(200, **QUIET).settings.replicas
     assert final == order or loop.decisions[0].settings.replicas > size, "the last scrapes may still add to it"
 

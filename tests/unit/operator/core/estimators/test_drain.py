@@ -16,13 +16,13 @@ from agentscaler.core.learn import build_context
 from agentscaler.core.model.policy import ReplicaPolicy
 from agentscaler.core.model.settings import SettingName
 from agentscaler.core.model.target import Target
-from tests.support.core.worlds import POLICY, TARGET, Loop, observe, without_hold
+from tests.support.core.worlds import POLICY, TARGET, Loop, observe, without_stabilization
 
 pytestmark = pytest.mark.slow
 
 HOUR = 3600.0
 EIGHT = replace(TARGET, replicas=8, ready_replicas=8)
-WIDE = replace(without_hold(), replicas=replace(without_hold().replicas, max=20))
+WIDE = replace(without_stabilization(), replicas=replace(without_stabilization().replicas, max=20))
 
 
 def work(runs: float, service_seconds: float) -> dict[str, Any]:

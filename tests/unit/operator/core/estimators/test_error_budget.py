@@ -8,12 +8,12 @@ import pytest
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.model.observation import Health
-from tests.support.core.worlds import BUSY, POLICY, TARGET, Loop, without_hold
+from tests.support.core.worlds import BUSY, POLICY, TARGET, Loop, without_stabilization
 
 
 def large(errors: float = 0.0, minutes: int = 10) -> Loop:
     """Return a service that has kept many pods busy for a while."""
-    loop = Loop(without_hold(POLICY), target=replace(TARGET, replicas=8, ready_replicas=8))
+    loop = Loop(without_stabilization(POLICY), target=replace(TARGET, replicas=8, ready_replicas=8))
     loop.ticks(12 * minutes, **BUSY, error_ratio=errors)
     return loop
 

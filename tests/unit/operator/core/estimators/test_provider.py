@@ -109,8 +109,8 @@ def test_no_pod_is_added_for_runs_that_wait_for_the_provider(cause, reason):
     loop = Loop(FOUR)
     before = loop.ticks(120, **busy(20, upstream_call_rate=10.0)).settings.replicas
     queue = busy(20, upstream_call_rate=10.0, queue_depth=200.0, provider_wait_ratio=0.5)
-    held = loop.ticks(60, **queue, **cause)
-    assert (held.settings.replicas, held.binding_constraints[0].reason) == (before, reason)
+    kept = loop.ticks(60, **queue, **cause)
+    assert (kept.settings.replicas, kept.binding_constraints[0].reason) == (before, reason)
     assert loop.ticks(5, **queue).settings.replicas > before, "a backlog is load once the provider has recovered"
 
 
@@ -120,13 +120,13 @@ def proxied(runs, failed_calls=0):
     return busy(20, **calls) | {"in_flight": runs}
 
 
-def test_no_pod_is_added_for_held_runs_in_the_first_seconds_of_an_outage():
-    """Less than 5 % of the minute's calls have failed, and the held runs look like a jump in arrivals."""
+def test_no_pod_is_added_for_waiting_runs_in_the_first_seconds_of_an_outage():
+    """Less than 5 % of the minute's calls have failed, and the waiting runs look like a jump in arrivals."""
     loop = Loop(FOUR)
     before = loop.ticks(24, **proxied(20)).settings.replicas
     for runs, failed_calls in ((45, 30), (60, 55), (70, 90)):
-        held = loop.tick(**proxied(runs, failed_calls))
-        assert (held.settings.replicas, held.binding_constraints[0].reason) == (before, Reason.HOLDING_DEPENDENCY)
+        kept = loop.tick(**proxied(runs, failed_calls))
+        assert (kept.settings.replicas, kept.binding_constraints[0].reason) == (before, Reason.HOLDING_DEPENDENCY)
 
 
 @pytest.mark.parametrize(

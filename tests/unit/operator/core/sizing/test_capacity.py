@@ -36,7 +36,7 @@ from tests.support.core.worlds import (
     Loop,
     cache_bytes,
     observe,
-    without_hold,
+    without_stabilization,
     workers,
 )
 from tests.support.effort import seed_cases
@@ -76,9 +76,9 @@ def test_larger_runs_lower_workers_before_the_objective_is_exceeded() -> None:
     steady(loop, 130, 2.0)
 
     def with_runs_of(mebibytes: float) -> dict[str, Any]:
-        held = (150 + 32 + 5 * mebibytes) * MEBIBYTE
+        used = (150 + 32 + 5 * mebibytes) * MEBIBYTE
         runs = {"in_flight": 5.0 * loop.target.replicas, "in_flight_max": 5.0}
-        return runs | {"memory_mean_bytes": held, "memory_max_bytes": held}
+        return runs | {"memory_mean_bytes": used, "memory_max_bytes": used}
 
     larger = loop.ticks(2, **with_runs_of(60))
     assert 5 <= workers(larger) <= (819 - 150 - 64) / 60
@@ -90,8 +90,8 @@ def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **v
     """Run several passes with evenly spread runs of 20 MiB. One run uses `rare_mebibytes` more."""
     for _ in range(ticks):
         pods, rare = loop.target.replicas, rare_mebibytes * MEBIBYTE
-        held = BASE_BYTES + 32 * MEBIBYTE + RUN_BYTES * runs / pods
-        seen: dict[str, Any] = {"memory_mean_bytes": held + rare / pods, "memory_max_bytes": held + rare}
+        used = BASE_BYTES + 32 * MEBIBYTE + RUN_BYTES * runs / pods
+        seen: dict[str, Any] = {"memory_mean_bytes": used + rare / pods, "memory_max_bytes": used + rare}
         seen |= {"worker_limit": Health.EMPTY, "in_flight": runs, "in_flight_max": runs / pods}
         decision = loop.tick(**(seen | values))
     return decision
@@ -101,8 +101,8 @@ def test_memory_sampled_ahead_of_a_spike_does_not_lower_workers() -> None:
     loop = Loop(WIDE, state=KNOWN)
     for runs in (2.0, 10.0, 3.0):
         before = workers(steady(loop, 100, runs))
-    held = (150 + 32 + 15 * 20) * MEBIBYTE
-    early = observe(loop.now + 5, in_flight=3.0, pods_reporting=1.0, memory_mean_bytes=held, memory_max_bytes=held)
+    used = (150 + 32 + 15 * 20) * MEBIBYTE
+    early = observe(loop.now + 5, in_flight=3.0, pods_reporting=1.0, memory_mean_bytes=used, memory_max_bytes=used)
     decisions = [loop.tick(early), loop.tick(early), steady(loop, 1, 15.0)]
     assert min(map(workers, decisions)) >= before - 1
 
@@ -116,8 +116,8 @@ def test_grown_runs_count_at_once_above_the_objective() -> None:
 
 def full_pod(loop: Loop, runs: int, mebibytes: float, waiting: float = 8.0) -> int:
     """Report the runs and memory of the only pod, and return its new worker count."""
-    held = mebibytes * MEBIBYTE
-    seen: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "cache_bytes": 0.0}
+    used = mebibytes * MEBIBYTE
+    seen: dict[str, Any] = {"memory_mean_bytes": used, "memory_max_bytes": used, "cache_bytes": 0.0}
     seen |= {"in_flight": runs, "in_flight_max": runs, "queue_depth": waiting, "worker_limit": Health.EMPTY}
     return workers(loop.tick(**seen))
 
@@ -142,9 +142,9 @@ def test_lowering_workers_for_growing_runs_does_not_flatten_the_line(ticks_a_ste
     loop, chance, limit = small_pod(), random.Random(seed), 8
 
     def tick(runs: int, size: float, waiting: float) -> int:
-        held = 38 + sum(size * chance.uniform(0.75, 1.35) for _ in range(runs))
-        assert held < 256, f"{runs} runs of {size:.0f} MiB cause an OOM kill"
-        return full_pod(loop, runs, held, waiting)
+        used = 38 + sum(size * chance.uniform(0.75, 1.35) for _ in range(runs))
+        assert used < 256, f"{runs} runs of {size:.0f} MiB cause an OOM kill"
+        return full_pod(loop, runs, used, waiting)
 
     sizes = [6 * 1.23**step for step in range(9)]
     for _ in range(20):
@@ -181,8 +181,8 @@ def test_adding_pods_for_growing_runs_does_not_flatten_the_line() -> None:
     for step in range(360):
         pods, size = loop.target.replicas, 6 * 5 ** min(max(step - 60, 0) / 240, 1)
         runs = chance.uniform(25, 35) / pods
-        held = (38 + size * runs) * MEBIBYTE
-        seen: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "cache_bytes": 0.0}
+        used = (38 + size * runs) * MEBIBYTE
+        seen: dict[str, Any] = {"memory_mean_bytes": used, "memory_max_bytes": used, "cache_bytes": 0.0}
         decision = loop.tick(seconds=15, in_flight=runs * pods, in_flight_max=runs, worker_limit=Health.EMPTY, **seen)
     assert 3 <= workers(decision) <= 5, "a burst fills all of them; 4 runs fit, and 8 are killed"
 
@@ -193,13 +193,13 @@ def test_workers_lowered_without_a_line_do_not_return_to_initial() -> None:
     assert full_pod(loop, 5, 160) == 5
 
 
-def test_unconfirmed_growth_of_runs_holds_workers_across_an_idle_scrape() -> None:
+def test_unconfirmed_growth_of_runs_keeps_workers_across_an_idle_scrape() -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
     loop = Loop(policy, state=KNOWN)
     for runs in (1.0, 8.0, 6.0):
         steady(loop, 100, runs)
-    loop.policy, held = replace(policy, workers=WIDE.workers), (150 + 32 + 6 * 90) * MEBIBYTE
-    large: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held, "queue_depth": 50.0}
+    loop.policy, used = replace(policy, workers=WIDE.workers), (150 + 32 + 6 * 90) * MEBIBYTE
+    large: dict[str, Any] = {"memory_mean_bytes": used, "memory_max_bytes": used, "queue_depth": 50.0}
     decisions = [steady(loop, 1, 6.0, **large), steady(loop, 1, 0.0), steady(loop, 1, 6.0, **large)]
     assert list(map(workers, decisions)) == [8, 8, 6]
 
@@ -208,8 +208,8 @@ def test_memory_lagging_behind_a_lull_removes_few_workers() -> None:
     loop = Loop(replace(WIDE, replicas=replace(WIDE.replicas, max=1)), state=KNOWN)
     for runs in (2.0, 15.0):
         before = workers(steady(loop, 100, runs))
-    held = (150 + 32 + 15 * 20) * MEBIBYTE
-    assert workers(steady(loop, 2, 3.0, memory_mean_bytes=held, memory_max_bytes=held)) >= 0.75 * before
+    used = (150 + 32 + 15 * 20) * MEBIBYTE
+    assert workers(steady(loop, 2, 3.0, memory_mean_bytes=used, memory_max_bytes=used)) >= 0.75 * before
 
 
 @pytest.mark.full
@@ -246,7 +246,7 @@ def test_full_service_scales_out_with_an_empty_queue_metric() -> None:
 
 
 def test_full_service_without_a_queue_metric_exceeds_the_behavior_tolerance() -> None:
-    loop = Loop(without_hold(FIXED), replace(TARGET, replicas=40, ready_replicas=40))
+    loop = Loop(without_stabilization(FIXED), replace(TARGET, replicas=40, ready_replicas=40))
     seen = observe(in_flight=320.0, service_time=600.0, worker_limit=8.0, pods_reporting=40.0)
     reported = dict(seen.signals)
     del reported[SignalName.QUEUE_DEPTH]
@@ -299,8 +299,8 @@ def test_burst_of_short_runs_does_not_get_one_slot_per_run() -> None:
 def test_cache_shrinks_for_grown_runs_but_not_for_a_single_run(runs: float, shrinks: bool) -> None:
     policy = replace(WIDE, replicas=replace(WIDE.replicas, max=1), workers=WorkerPolicy(min=2, max=8, initial=8))
     loop = Loop(policy, state=KNOWN)
-    before, held = cache_bytes(steady(loop, 400, runs)), (150 + 32 + runs * 100) * MEBIBYTE
-    after = cache_bytes(steady(loop, 2, runs, memory_mean_bytes=held, memory_max_bytes=held))
+    before, used = cache_bytes(steady(loop, 400, runs)), (150 + 32 + runs * 100) * MEBIBYTE
+    after = cache_bytes(steady(loop, 2, runs, memory_mean_bytes=used, memory_max_bytes=used))
     assert after < before / 2 if shrinks else after == before
 
 
@@ -341,8 +341,8 @@ def test_memory_sample_from_less_than_one_pod_is_ignored(pods: float) -> None:
 
 def test_unknown_cache_size_is_not_mistaken_for_grown_runs() -> None:
     loop = Loop(WIDE, state=KNOWN)
-    before, held = workers(steady(loop, 60, 10.0)), 500.0 * MEBIBYTE
-    after = steady(loop, 1, 10.0, cache_bytes=Health.EMPTY, memory_mean_bytes=held, memory_max_bytes=held)
+    before, used = workers(steady(loop, 60, 10.0)), 500.0 * MEBIBYTE
+    after = steady(loop, 1, 10.0, cache_bytes=Health.EMPTY, memory_mean_bytes=used, memory_max_bytes=used)
     assert workers(after) >= before
 
 
@@ -378,8 +378,8 @@ def test_cache_gets_the_memory_that_workers_leave() -> None:
     decision = steady(loop, 200, 2.0)
     line = fitted_line(decision.state.footprint)
     assert line is not None
-    held = line[0] + workers(decision) * line[1] + cache_bytes(decision)
-    assert 0.9 <= held / (0.8 * 1024 * MEBIBYTE) <= 1.01
+    used = line[0] + workers(decision) * line[1] + cache_bytes(decision)
+    assert 0.9 <= used / (0.8 * 1024 * MEBIBYTE) <= 1.01
 
 
 def test_workers_without_a_memory_limit_grow_only_while_runs_are_queued() -> None:
@@ -443,7 +443,7 @@ def test_oom_kill_over_budget_lowers_workers_until_runs_complete() -> None:
     assert workers(loop.ticks(2000, in_flight=20.0, in_flight_max=10.0, request_rate_60=40.0)) > after
 
 
-def test_provider_outage_holds_replicas() -> None:
+def test_provider_outage_keeps_replicas() -> None:
     loop = Loop(WIDE)
     loop.ticks(30)
     size = loop.ticks(30, **BUSY).settings.replicas

@@ -29,8 +29,8 @@ def settings_over_time(runs: float, seed: int, hours: int = 1) -> list[tuple[int
     for _ in range(240 * hours):
         pods = loop.target.replicas
         each = min(runs * chance.uniform(0.9, 1.1) / pods, limit)
-        held = (200 + 32 + 40 * each) * MEBIBYTE * chance.uniform(0.9, 1.1)
-        memory: dict[str, Any] = {"memory_mean_bytes": held, "memory_max_bytes": held}
+        used = (200 + 32 + 40 * each) * MEBIBYTE * chance.uniform(0.9, 1.1)
+        memory: dict[str, Any] = {"memory_mean_bytes": used, "memory_max_bytes": used}
         limit = workers(loop.tick(seconds=15, in_flight=each * pods, in_flight_max=each, worker_limit=limit, **memory))
     return [(workers(each), cache_bytes(each)) for each in loop.decisions]
 

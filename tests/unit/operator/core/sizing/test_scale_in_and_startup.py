@@ -13,7 +13,7 @@ from agentscaler.core.learn import build_context
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.target import Pod
 from tests.support.core.closed_loop import HOUR, Agent, Service, least_loaded
-from tests.support.core.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_hold
+from tests.support.core.worlds import FLOOD, POLICY, START, TARGET, Loop, condition, observe, without_stabilization
 from tests.support.effort import seed_cases
 
 pytestmark = pytest.mark.slow
@@ -120,9 +120,9 @@ def test_minority_of_new_or_broken_pods_does_not_block_scale_out(problem: str, s
     assert with_two_of_six_stuck(problem, seconds).settings.replicas > 6
 
 
-def test_open_sessions_hold_their_pods_when_only_short_ones_have_ended() -> None:
+def test_open_sessions_keep_their_pods_when_only_short_ones_have_ended() -> None:
     """25 sessions are open. The only two that ended in the last ten minutes took a minute each."""
-    loop = Loop(without_hold(), replace(TARGET, replicas=3, ready_replicas=3, grace_seconds=600.0))
+    loop = Loop(without_stabilization(), replace(TARGET, replicas=3, ready_replicas=3, grace_seconds=600.0))
     loop.policy = replace(loop.policy, workers=replace(POLICY.workers, min=32, initial=32))
     rates: dict[str, Any] = {f"request_rate_{window}": 2 / 600 for window in (60, 300, 600)}
     seen = observe(in_flight=25.0, service_time=60.0, worker_limit=32.0, pods_reporting=3.0, **rates)
@@ -137,7 +137,7 @@ def test_open_sessions_hold_their_pods_when_only_short_ones_have_ended() -> None
 
 
 def test_interrupted_runs_are_counted_if_measured_durations_exceed_the_grace_period() -> None:
-    loop = Loop(without_hold(), replace(TARGET, replicas=3, ready_replicas=3, grace_seconds=30.0))
+    loop = Loop(without_stabilization(), replace(TARGET, replicas=3, ready_replicas=3, grace_seconds=30.0))
     loop.policy = replace(loop.policy, workers=replace(POLICY.workers, min=32, initial=32))
     rates: dict[str, Any] = {f"request_rate_{window}": 24 / 60 for window in (60, 300, 600)}
     for _ in range(30):

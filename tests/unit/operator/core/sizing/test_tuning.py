@@ -62,11 +62,11 @@ def test_the_ttl_grows_between_two_jobs_but_exceeds_a_stated_initial_only_with_a
 def test_idle_workers_leave_their_memory_to_the_cache_and_get_it_back_in_a_burst():
     loop = Loop(policy(None), replace(TARGET, replicas=1, ready_replicas=1), ControllerState(footprint=FOOTPRINT))
 
-    def tick(runs, held, **more):
-        memory = dict.fromkeys(("memory_max_bytes", "memory_mean_bytes"), (150 + 20 * runs) * MEBIBYTE + held)
+    def tick(runs, used, **more):
+        memory = dict.fromkeys(("memory_max_bytes", "memory_mean_bytes"), (150 + 20 * runs) * MEBIBYTE + used)
         limit = workers(loop.decisions[-1]) if loop.decisions else 8
         load = {"in_flight": runs, "in_flight_max": runs, "worker_limit": limit}
-        decision = loop.tick(seconds=30, cache_bytes=held, **load, **memory, **more)
+        decision = loop.tick(seconds=30, cache_bytes=used, **load, **memory, **more)
         assert 150 + 20 * workers(decision) + cache_bytes(decision) / MEBIBYTE <= 0.82 * 1024
         return decision
 

@@ -9,7 +9,7 @@ measures how noisy those counts are, so that `fit` knows how far to trust them.
 
 Invariant: all evidence fades, so that the sums follow an agent that changes.
 
-Example: a pod holds 4 runs for 10 s, and has 3 calls open throughout. That adds 40 run-seconds and 30 call-seconds to
+Example: a pod has 4 runs for 10 s, and has 3 calls open throughout. That adds 40 run-seconds and 30 call-seconds to
 level 4, which is 0.75 calls per run. If no pod returns to that level, both sums fade, and their ratio stays.
 """
 
@@ -37,7 +37,7 @@ Evidence then lasts only a pass or two."""
 NOISE_PASSES = 100.0
 """The noise of the open calls is a moving average over this many passes, 25 minutes by default."""
 TYPICAL_RUNS = {level: (below + 1 + level) / 2 for below, level in pairwise((0, *LEVELS))}
-"""The middle of each level. For example, level 12 holds the pods with 11 or 12 runs, so it has 11.5."""
+"""The middle of each level. For example, level 12 covers the pods with 11 or 12 runs, so it has 11.5."""
 
 
 def updated_levels(

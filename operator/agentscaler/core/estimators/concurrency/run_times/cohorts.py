@@ -79,7 +79,7 @@ def is_complete(ctx: DecisionContext, cohort: Cohort) -> bool:
 def span_seconds(capacity: Capacity, observation: Observation) -> float:
     """Return the time that a cohort has to span to be complete."""
     horizon_seconds = capacity.horizon_seconds or DEFAULT_HORIZON_SECONDS
-    # The window of the rates is sized to hold `SCRAPES_PER_RATE` scrapes, so it shows how often Prometheus scrapes.
+    # The window of the rates is sized to contain `SCRAPES_PER_RATE` scrapes, so it shows how often Prometheus scrapes.
     scrape_interval_seconds = observation.rate_seconds / SCRAPES_PER_RATE
     # Prometheus sees the counters change only once per scrape, so no cohort can be shorter than that.
     intended_seconds = max(horizon_seconds / COHORTS_PER_HORIZON, scrape_interval_seconds)

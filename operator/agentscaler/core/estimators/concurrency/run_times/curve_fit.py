@@ -28,7 +28,7 @@ from typing import NamedTuple
 from agentscaler.core.model.cohort import LEVELS, Cohort, Level
 
 _LOG_TYPICAL_CONCURRENCY = {level: log((below + 1 + level) / 2) for below, level in pairwise((0, *LEVELS))}
-"""The logarithm of the middle of each level. For example, level 8 holds the concurrencies 7 and 8, so it has 7.5."""
+"""The logarithm of the middle of each level. For example, level 8 covers the concurrencies 7 and 8, so it has 7.5."""
 
 
 class Fit(NamedTuple):

@@ -9,7 +9,7 @@ although the pod is overloaded. This module therefore compares each new *cohort*
 the same time, with the *recent runs*, those of the last few cohorts.
 
 Pods report the *log speed* of a run: log(horizon / duration), where the *horizon* is 60 s by default. A faster run has
-a higher log speed, and a run that fails or outlasts the horizon has 0. `Level` holds the sums for one concurrency.
+a higher log speed, and a run that fails or outlasts the horizon has 0. `Level` contains the sums for one concurrency.
 
 Invariant: a cohort raises no score if its runs have become slower, whether the pods or the provider slowed them.
 

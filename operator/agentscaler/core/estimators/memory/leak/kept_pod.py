@@ -110,7 +110,7 @@ def fit_of_kept_pod(ctx: DecisionContext) -> int | None:
 
     # The load has to fit into the maximum replicas, less the one that a replacement needs.
     workers_for_load = MARGIN_FACTOR * work.sustained_load / max(ctx.policy.replicas.max - 1, 1)
-    # The workers also keep the service's initial capacity, and cover the runs that the pod is known to have held.
+    # The workers also keep the service's initial capacity, and cover the runs that the pod is known to have had.
     min_workers = max(_min_workers_with_kept_pod(ctx), last_mark.runs, workers_for_load)
     return max(ceil(min_workers), runs_that_fit)
 

@@ -103,7 +103,7 @@ def test_visible_calls_save_the_pods_that_long_runs_get_for_lack_of_proof(seed):
     assert unseen >= 8
 
 
-def test_a_ceiling_holds_back_no_run_because_a_slow_tool_looks_the_same():
+def test_a_ceiling_delays_no_run_because_a_slow_tool_looks_the_same():
     full = service(0, 0.1, pool=6).run(400)
     assert full.state.capacity.knee.ceiling
     assert full.workers >= 64

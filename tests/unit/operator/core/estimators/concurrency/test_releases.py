@@ -12,7 +12,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
 from agentscaler.kube.read.live_state_parser import template_of
 from tests.support.core.closed_loop import HOUR, Agent, Service
-from tests.support.core.worlds import MEBIBYTE, POLICY, START, TARGET, Loop, without_hold
+from tests.support.core.worlds import MEBIBYTE, POLICY, START, TARGET, Loop, without_stabilization
 
 FIRST = replace(TARGET, image="agent:1", template="a")
 
@@ -71,7 +71,7 @@ def test_the_second_hour_costs_about_as_much_as_for_a_new_object(before, after):
 def stalled(replicas, unavailable, problem="ImagePullBackOff", least=1, **target):
     """Return the settled decision for a load that needs two ready pods."""
     bounds = replace(POLICY.replicas, min=least)
-    policy = without_hold(replace(POLICY, replicas=bounds, workers=replace(POLICY.workers, max=4)))
+    policy = without_stabilization(replace(POLICY, replicas=bounds, workers=replace(POLICY.workers, max=4)))
     world = Loop(policy, replace(FIRST, replicas=replicas, rolling_out=True, grace_seconds=600, **target))
     for _ in range(20):
         ready, pods = world.target.replicas - unavailable, (Pod("new", world.now, problem=problem),)

@@ -36,8 +36,8 @@ def test_calls_alone_scale_both_ways(*, worker_gate: bool) -> None:
     out = loop.tick(background_runs=12, **NO_RUNS)
     assert (out.settings.replicas, out.reason) == (4, Reason.BACKGROUND_RUNS)
     assert "12 background runs and headroom need 4 replicas at 4 per replica" in out.summary
-    held = loop.ticks(2 * SETTLED, background_runs=12, **NO_RUNS)
-    assert (held.settings.replicas, held.diagnosis) == (4, Diagnosis.STEADY)
+    kept = loop.ticks(2 * SETTLED, background_runs=12, **NO_RUNS)
+    assert (kept.settings.replicas, kept.diagnosis) == (4, Diagnosis.STEADY)
     assert loop.ticks(10, background_runs=0, **NO_RUNS).settings.replicas == 4
     assert loop.ticks(4 * SETTLED, background_runs=0, **NO_RUNS).settings.replicas == 1
 

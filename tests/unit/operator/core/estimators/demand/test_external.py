@@ -17,7 +17,7 @@ from agentscaler.core.model.policy import Policy, Schedule
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from tests.property.strategies import stories
-from tests.support.core.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe, without_hold
+from tests.support.core.worlds import BUSY, POLICY, START, TARGET, Loop, blind, observe, without_stabilization
 from tests.support.effort import examples
 
 pytestmark = pytest.mark.varies
@@ -51,7 +51,7 @@ def test_external_demand_is_stabilized() -> None:
 
 @pytest.mark.parametrize("health", [Health.EMPTY, Health.ERROR, Health.INVALID, Health.STALE])
 def test_unknown_external_demand_blocks_only_scale_in(health: Health) -> None:
-    loop = Loop(backlogged(policy=without_hold()))
+    loop = Loop(backlogged(policy=without_stabilization()))
     loop.ticks(30, external_demand=160.0)
     decision = loop.ticks(30, external_demand=health)
     assert decision.settings.replicas == 8
@@ -80,7 +80,7 @@ def test_external_demand_is_ignored_unless_configured() -> None:
 
 def test_external_demand_prevents_and_ends_scale_to_zero() -> None:
     resting = Schedule("all", tuple(range(7)), 0, 24 * 60, "UTC", min=0)
-    policy = backlogged(policy=without_hold())
+    policy = backlogged(policy=without_stabilization())
     loop = Loop(replace(policy, replicas=replace(policy.replicas, behavior=None, schedules=(resting,))))
     quiet: dict[str, Any] = dict.fromkeys(
         ("in_flight", "in_flight_max", "request_rate_60", "request_rate_300", "request_rate_600"), 0.0

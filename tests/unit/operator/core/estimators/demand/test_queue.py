@@ -62,10 +62,10 @@ def test_drained_backlog_keeps_busy_workers(jobs: JobPolicy) -> None:
 
 def test_scale_in_waits_until_nothing_runs() -> None:
     loop = started(worker())
-    held = run(loop, seen(0, 1), 200)
-    assert held.settings.replicas == 4
-    assert state(held, ConditionType.SCALING_LIMITED) == (True, Reason.DRAINING)
-    assert "spec.jobs.finishOnSigterm" in condition(held, ConditionType.SCALING_LIMITED).message
+    kept = run(loop, seen(0, 1), 200)
+    assert kept.settings.replicas == 4
+    assert state(kept, ConditionType.SCALING_LIMITED) == (True, Reason.DRAINING)
+    assert "spec.jobs.finishOnSigterm" in condition(kept, ConditionType.SCALING_LIMITED).message
     assert loop.tick(seen(0, 0)).settings.replicas == 1
 
 
@@ -111,10 +111,10 @@ def test_unchecked_declaration_is_reported() -> None:
 
 def test_backlog_alone_names_what_scale_in_needs() -> None:
     loop = started(worker(running=RunningJobs.UNKNOWN))
-    held = run(loop, seen(0, Health.EMPTY))
-    assert held.settings.replicas == 4
-    assert state(held, ConditionType.METRICS_AVAILABLE)[0]
-    assert "runningTemplate" in condition(held, ConditionType.SCALING_LIMITED).message
+    kept = run(loop, seen(0, Health.EMPTY))
+    assert kept.settings.replicas == 4
+    assert state(kept, ConditionType.METRICS_AVAILABLE)[0]
+    assert "runningTemplate" in condition(kept, ConditionType.SCALING_LIMITED).message
     loop.policy = worker(FINISHES, running=RunningJobs.UNKNOWN)
     assert loop.tick(seen(0, Health.EMPTY)).settings.replicas == 1
 
@@ -145,7 +145,7 @@ def test_backlog_scales_out_while_running_jobs_are_unknown() -> None:
     assert started(worker()).tick(seen(24, Health.ERROR)).settings.replicas == 6
 
 
-def test_partial_demand_holds_and_is_reported_only_if_it_lasts() -> None:
+def test_partial_demand_keeps_the_pods_and_is_reported_only_if_it_lasts() -> None:
     loop, partial = started(worker(FINISHES, 0)), seen(Signal(0.0, Health.PARTIAL))
     assert state(run(loop, partial, 3), ConditionType.METRICS_AVAILABLE)[0]
     lasting = run(loop, partial, 200)
@@ -229,9 +229,9 @@ def test_pods_of_a_waking_service_get_time_to_be_scraped() -> None:
 def test_workers_in_a_variable_change_only_when_a_restart_is_due() -> None:
     loop = Loop(target=Target(2, 2, memory_limit_bytes=2**30, restart_due_at=START + 600))
     loop.state = replace(loop.state, settings=Settings(2, workers=4))
-    held = loop.ticks(119, **BUSY)
-    assert held.settings.workers == 4
-    assert "restart-interval" in {each.limit for each in held.binding_constraints}
+    kept = loop.ticks(119, **BUSY)
+    assert kept.settings.workers == 4
+    assert "restart-interval" in {each.limit for each in kept.binding_constraints}
     assert workers(loop.tick(**BUSY)) > 4
 
 

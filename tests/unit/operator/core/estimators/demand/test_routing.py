@@ -14,7 +14,7 @@ from agentscaler.core.model.load import Routing
 from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import ReplicaPolicy, WorkerPolicy
 from tests.support.core.closed_loop import HOUR, Agent, Service, least_loaded
-from tests.support.core.worlds import POLICY, TARGET, Loop, condition, without_hold
+from tests.support.core.worlds import POLICY, TARGET, Loop, condition, without_stabilization
 
 pytestmark = pytest.mark.slow
 
@@ -85,7 +85,9 @@ def is_separate(loop: Loop) -> bool:
 
 def test_failing_sharing_adds_headroom_before_any_run_waits() -> None:
     def replicas(links: float) -> int:
-        policy = replace(without_hold(), replicas=ReplicaPolicy(min=4, max=20), workers=WorkerPolicy(min=4, max=4))
+        policy = replace(
+            without_stabilization(), replicas=ReplicaPolicy(min=4, max=20), workers=WorkerPolicy(min=4, max=4)
+        )
         loop = Loop(policy, replace(TARGET, replicas=4, ready_replicas=4))
         load = {"in_flight": 9.0, "in_flight_max": 3.0, "service_time": 60.0, "request_rate_60": 0.15}
         loop.ticks(5, **load, **SHARING)

@@ -197,7 +197,7 @@ def test_another_autoscaler_takes_over_a_sleeping_service_with_one_pod(mode):
     assert (left.settings.replicas, left.standby, sleeping(left)) == (0, None, (False, Reason.SCALED_TO_ZERO))
 
 
-def test_no_standby_holds_the_requests_of_a_service_that_another_autoscaler_keeps_at_zero():
+def test_no_standby_parks_the_requests_of_a_service_that_another_autoscaler_keeps_at_zero():
     decision = Loop(SLEEPS, Target(0, 0, conflict=True, adopted=True, standby=Standby())).tick(blind())
     assert (decision.settings.replicas, decision.standby) == (0, None)
     assert sleeping(decision) == (False, Reason.SCALED_TO_ZERO)
@@ -267,7 +267,7 @@ STANDBYS = st.builds(
 @examples(100)
 @given(st.lists(st.tuples(STANDBYS, st.sampled_from([UNUSED, UNUSED, UNUSED, {"idle_time": 0.0}, None])), max_size=30))
 @pytest.mark.full
-def test_a_service_has_a_pod_or_a_ready_standby_that_holds_nothing(steps):
+def test_a_service_has_a_pod_or_a_ready_standby_without_parked_requests(steps):
     loop = asleep()
     for standby, signals in steps:
         loop.target, had_pods = replace(loop.target, standby=standby), loop.target.replicas

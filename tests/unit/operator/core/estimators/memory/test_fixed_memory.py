@@ -57,7 +57,7 @@ def test_memory_that_stays_level_while_runs_end_does_not_lower_workers() -> None
 @pytest.mark.parametrize("seed", [*seed_cases(3), 7])  # with seed 7, a sample is late after a scale-in
 @pytest.mark.full
 def test_late_memory_samples_do_not_allow_more_workers_than_fit(seed: int) -> None:
-    """A run holds 20 MiB: 30 runs reach the objective, and 41 the limit."""
+    """A run uses 20 MiB: 30 runs reach the objective, and 41 the limit."""
     service = Service(Agent(per_run=20), SPEC, rate=lambda at: 3 if at < 1800 else 9, seed=seed, memory_lag=15)
     assert service.run(2100).figures(0, 1800).max_workers <= 37
     assert not service.kills

@@ -20,14 +20,14 @@ def feed(loop: Loop, ticks: int, per_run_mebibytes: float, **values: Any) -> Dec
     """Run several passes with twenty runs of this size, spread over the ready pods, above the base of `FOOTPRINT`."""
     for _ in range(ticks):
         runs = 20.0 / loop.target.ready_replicas
-        held = (150.0 + per_run_mebibytes * runs) * MEBIBYTE
+        used = (150.0 + per_run_mebibytes * runs) * MEBIBYTE
         decision = loop.tick(
             in_flight=20.0,
             in_flight_max=runs,
             request_rate_60=40.0,
             request_rate_300=40.0,
-            memory_mean_bytes=held,
-            memory_max_bytes=held,
+            memory_mean_bytes=used,
+            memory_max_bytes=used,
             cache_bytes=0.0,
             **values,
         )
@@ -67,8 +67,8 @@ def test_grown_runs_reduce_workers_but_take_cache_memory_only_for_the_runs_in_fl
     policy = replace(EIGHT, workers=replace(EIGHT.workers, max=16))
     loop = Loop(policy, replace(TARGET, replicas=1, ready_replicas=1), ControllerState(footprint=FOOTPRINT))
     for per_run_mebibytes in (20, 95, 95):
-        held = (150 + per_run_mebibytes * runs) * MEBIBYTE
-        loop.tick(in_flight=runs, in_flight_max=runs, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
+        used = (150 + per_run_mebibytes * runs) * MEBIBYTE
+        loop.tick(in_flight=runs, in_flight_max=runs, memory_mean_bytes=used, memory_max_bytes=used, cache_bytes=0.0)
     first, last = loop.decisions[0], loop.decisions[-1]
     assert workers(last) < workers(first)
     assert (last.settings.cache.max_bytes < first.settings.cache.max_bytes) is cache_shrinks
@@ -119,7 +119,7 @@ class TestPartialOutage:
         assert size > 2 * before
         assert loop.ticks(24, **BUSY, **CALLS, upstream_5xx_rate=12.0).settings.replicas == size
 
-    def test_replicas_are_held_in_the_first_half_minute(self) -> None:
+    def test_replicas_are_kept_in_the_first_half_minute(self) -> None:
         loop = Loop(replace(POLICY, replicas=ReplicaPolicy(min=1, max=50)))
         before = loop.ticks(60, **BUSY, upstream_call_rate=40.0).settings.replicas
         for seconds in range(5, 30, 5):  # calls hang, and rates lag by a minute
@@ -198,8 +198,8 @@ def test_half_of_the_workers_stay_if_an_idle_pod_exceeds_the_objective() -> None
     base = 700.0 * MEBIBYTE  # more than in `FOOTPRINT`
     moved = replace(heavy, y=heavy.y + base * heavy.n, xy=heavy.xy + base * heavy.x)
     loop.state = replace(loop.state, footprint=replace(FOOTPRINT, moments=moved))
-    held = 950.0 * MEBIBYTE
-    decision = loop.ticks(20, in_flight=20.0, in_flight_max=5.0, memory_mean_bytes=held, memory_max_bytes=held)
+    used = 950.0 * MEBIBYTE
+    decision = loop.ticks(20, in_flight=20.0, in_flight_max=5.0, memory_mean_bytes=used, memory_max_bytes=used)
     assert workers(decision) == 4
     assert decision.settings.replicas <= 10
 
@@ -212,16 +212,16 @@ def test_workers_stay_as_far_as_they_fit_the_limit(initial: int | None, own: int
     more = 620.0 * MEBIBYTE  # with the minimum cache, no run fits; 770 + 12 * 20 of 1024 MiB
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
     policy = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=initial))
-    loop, held = Loop(policy, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 790.0 * MEBIBYTE
-    loop.ticks(20, worker_limit=own, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
+    loop, used = Loop(policy, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 790.0 * MEBIBYTE
+    loop.ticks(20, worker_limit=own, memory_mean_bytes=used, memory_max_bytes=used, cache_bytes=0.0)
     assert {workers(decision) for decision in loop.decisions} == {left}
 
 
 def test_workers_stay_when_the_cache_size_becomes_unknown() -> None:
     line_moments, more = FOOTPRINT.moments, 620.0 * MEBIBYTE  # two runs would fit without the minimum cache
     heavy = replace(line_moments, y=line_moments.y + more * line_moments.n, xy=line_moments.xy + more * line_moments.x)
-    loop, held = Loop(EIGHT, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 822.0 * MEBIBYTE
-    assert workers(loop.tick(memory_mean_bytes=held, memory_max_bytes=held)) == 4
+    loop, used = Loop(EIGHT, state=ControllerState(footprint=replace(FOOTPRINT, moments=heavy))), 822.0 * MEBIBYTE
+    assert workers(loop.tick(memory_mean_bytes=used, memory_max_bytes=used)) == 4
     assert workers(loop.tick(blind())) == 4
 
 
@@ -235,9 +235,9 @@ def test_a_pod_that_was_never_seen_idle_stays_below_its_limit_while_runs_grow(se
     loop, runs, peak = Loop(policy, replace(TARGET, replicas=1, ready_replicas=1)), 8, 0.0
     for tick in range(70):
         size = min(24.0 * 1.04**tick, 130.0)
-        held = (180.0 + sum(size * rng.lognormvariate(0.0, 0.2) for _ in range(runs))) * MEBIBYTE
+        used = (180.0 + sum(size * rng.lognormvariate(0.0, 0.2) for _ in range(runs))) * MEBIBYTE
         busy: dict[str, Any] = {"in_flight": runs, "in_flight_max": runs, "worker_limit": runs, "queue_depth": 8.0}
-        decision = loop.tick(**busy, memory_mean_bytes=held, memory_max_bytes=held, cache_bytes=0.0)
-        runs, peak = workers(decision), max(peak, held)
+        decision = loop.tick(**busy, memory_mean_bytes=used, memory_max_bytes=used, cache_bytes=0.0)
+        runs, peak = workers(decision), max(peak, used)
     assert peak < 900 * MEBIBYTE
     assert 2 <= runs <= 4

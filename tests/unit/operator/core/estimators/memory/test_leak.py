@@ -312,9 +312,9 @@ def test_slow_leak_keeps_a_pod_close_to_its_limit_only_once() -> None:
     created = {}
     while service.now < 1.7 * HOUR:
         created |= {pod.name: max(pod.created, 0.0) for pod in service.run(60).pods}
-    held = [(300 + 13 * (at - created[x.leaving_pod]) / 60) * MIB for at, x in service.decisions if x.leaving_pod]
+    used = [(300 + 13 * (at - created[x.leaving_pod]) / 60) * MIB for at, x in service.decisions if x.leaving_pod]
     assert service.kills == []
-    assert held[0] > 0.85 * LIMIT_MIB * MIB > 0.75 * LIMIT_MIB * MIB > held[1]
+    assert used[0] > 0.85 * LIMIT_MIB * MIB > 0.75 * LIMIT_MIB * MIB > used[1]
 
 
 @pytest.mark.full
@@ -380,7 +380,7 @@ def test_the_pod_that_is_kept_does_not_take_the_replica_that_the_others_need() -
 @pytest.mark.parametrize(("seed", "mode"), [(1, "Auto"), (2, "Auto"), (0, "Off")])
 @pytest.mark.full
 def test_a_burst_does_not_kill_the_pod_that_is_kept(seed: int, mode: str) -> None:
-    def held(pod: Replica) -> float:
+    def used(pod: Replica) -> float:
         return 400 + 4.5 * (service.now - max(pod.created, pod.killed or 0.0, 0.0)) / 60 + 20 * len(pod.running)
 
     def rate(now: float) -> float:
@@ -390,8 +390,8 @@ def test_a_burst_does_not_kill_the_pod_that_is_kept(seed: int, mode: str) -> Non
         **REPLACING,
         "tuning": {"intervalSeconds": 30, "replicas": {"min": 2, "max": 10}, "workers": {"mode": mode}},
     }
-    service = Service(Agent(memory=held, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
-    assert (max(map(held, service.run(95 * 60).pods)) > 0.8 * LIMIT_MIB) == (mode == "Auto")
+    service = Service(Agent(memory=used, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
+    assert (max(map(used, service.run(95 * 60).pods)) > 0.8 * LIMIT_MIB) == (mode == "Auto")
     figures = service.run(15 * 60).figures()
     assert (figures.kills, figures.failed_percent) == (0, 0.0)
     assert mode == "Off" or figures.min_workers >= 6, "three pods have the 16 workers that two had initially"
@@ -428,10 +428,10 @@ def test_a_pod_that_grows_to_the_size_of_an_older_one_does_not_leak(seed: int) -
 def test_workers_return_after_the_kept_pod_has_gone_although_another_pod_stays_large(
     per_run: int, workers: int, seed: int
 ) -> None:
-    """While the large pod holds 5 runs of 12 MiB, it has room for (973 - 890) / 12 / 1.25 = 5.5 workers."""
+    """While the large pod has 5 runs of 12 MiB, it has room for (973 - 890) / 12 / 1.25 = 5.5 workers."""
 
     def served(spec: dict[str, Any]) -> Service:
-        def held(pod: Replica) -> float:
+        def used(pod: Replica) -> float:
             age = service.now - max(pod.created, pod.killed or 0.0, 0.0)
             return (830 if pod.name == "pod-0" else 300 + 13 * age / 60) + per_run * len(pod.running)
 
@@ -439,7 +439,7 @@ def test_workers_return_after_the_kept_pod_has_gone_although_another_pod_stays_l
             return 6.0 if 3700 < now < 4100 else 0.3
 
         spec = {**spec, "tuning": {"replicas": {"min": 2, "max": 5}}}
-        service = Service(Agent(memory=held, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
+        service = Service(Agent(memory=used, seconds=10.0), spec, rate=rate, seed=seed, step=5.0, memory_lag=15.0)
         return service.run(4500)
 
     replacing, plain = served(REPLACING), served({})

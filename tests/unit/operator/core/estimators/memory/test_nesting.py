@@ -21,10 +21,10 @@ def extra_runs(
     world = Loop(policy, target, ControllerState(Settings(1, WORKERS)))
     for number in range(passes):
         runs = WORKERS - number % 3
-        held = BASE + runs * run_bytes
+        used = BASE + runs * run_bytes
         world.target = target
         world.state = replace(world.state, pod_limit=PodLimit(max_workers, cut_at=world.now))
-        signals = {"in_flight": runs, "in_flight_max": runs, "memory_max_bytes": held, "memory_mean_bytes": held}
+        signals = {"in_flight": runs, "in_flight_max": runs, "memory_max_bytes": used, "memory_mean_bytes": used}
         decision = world.tick(seconds=15, worker_limit=WORKERS, accepted_concurrency=accepted, **signals)
     return decision.extra_runs
 

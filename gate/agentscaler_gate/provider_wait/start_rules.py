@@ -2,20 +2,21 @@
 
 The agent sends its calls to model providers through the gate's egress proxy. If a provider fails, that proxy delays and
 retries the calls. A run that starts then only occupies a worker, or takes quota from the runs that have already
-started. It is better off in the queue, where this module *holds* it even if a worker is free.
+started. It is better off in the queue, where it *waits* even if a worker is free.
 
 Question: may a run start now, or would it only occupy a worker while its provider calls fail?
 
-There are two causes for holding runs. One is an outage, in which so many calls have failed that the proxy's circuit
+There are two causes for this wait. One is an outage, in which so many calls have failed that the proxy's circuit
 breaker has opened. The other is a rate limit. The gate cannot see which run makes which call. It therefore decides by
 *route*, which is a run's path without the IDs in it:
 
 - By default, a route is assumed to need the failing provider. It starts only an occasional run, as a test.
-- A route is *exempt* for 10 s after one of its runs has succeeded without the failing provider. Its runs are not held.
-- A route is *mixed* for 60 s after one of its runs has succeeded without any provider. An outage holds its runs only
+- A route is *exempt* for 10 s after one of its runs has succeeded without the failing provider. Its runs do not wait.
+- A route is *mixed* for 60 s after one of its runs has succeeded without any provider. In an outage, its runs wait only
   while the pod is *crowded*, which means that at least half of the workers are busy.
 
-Invariant: a draining gate holds no run, and a cause that persists ends in a rejection, not in an endless wait.
+Invariant: in a draining gate, no run waits for a provider. A cause that persists ends in a rejection, not in an endless
+wait.
 
 Example: a pod has 8 idle workers and a long queue of one route when a breaker opens. Runs start at 0, 5, 10 and 15 s,
 and their calls wait in the egress proxy. The pod is now crowded, so the next runs start at 35 and 55 s. At 60 s, the
@@ -40,7 +41,7 @@ from agentscaler_runtime import CircuitOpenError, RejectReason, Runtime
 RUN_WAIT_SECONDS: Final = 60.0
 """The default for a run's longest wait for a provider. The egress proxy delays a call for as long by default."""
 START_EVERY_SECONDS: Final = 5.0
-"""One run of a held route starts this often, because it may show a recovery, or turn out to need no provider."""
+"""One run of a waiting route starts this often, because it may show a recovery, or turn out to need no provider."""
 CROWDED_START_EVERY_SECONDS: Final = 20.0
 """The same interval during an outage, if the pod is crowded.
 
@@ -49,7 +50,7 @@ It is longer, because each run that starts keeps its worker while its calls wait
 EXEMPT_SECONDS: Final = 10.0
 """How long a route stays exempt. It is short, because other runs of the route may need the failing provider."""
 MIXED_SECONDS: Final = 60.0
-"""How long a route stays mixed. It can be longer, because such a route is still held once the pod is crowded."""
+"""How long a route stays mixed. It can be longer, because its runs still wait once the pod is crowded."""
 _RETRY_SECONDS: Final = 5.0
 """The `Retry-After` of a rejected run."""
 _MAX_ROUTES: Final = 256
@@ -80,8 +81,8 @@ class ProviderWait:
 
     Args:
         runtime: Has the queue and the circuit breakers.
-        max_seconds: The longest wait. With 0, the user wants no waiting: a rate limit holds no run, and if the breakers
-            of all models are open, runs are rejected without any test run.
+        max_seconds: The longest wait. With 0, the user wants no waiting: no run waits for a rate limit, and if the
+            breakers of all models are open, runs are rejected without any test run.
         clock: A monotonic clock, in seconds.
     """
 
@@ -90,7 +91,7 @@ class ProviderWait:
         self._runs_may_wait = bool(max_seconds)
         self._clock = clock
         self._providers: Providers | None = None
-        """None if the gate has no egress proxy, in which case no run is held."""
+        """None if the gate has no egress proxy, in which case no run waits for a provider."""
         self._ramp = Ramp()
         self._cutoffs = Cutoffs(max_seconds)
         self._exempt_routes: TTLCache[str, None] = TTLCache(_MAX_ROUTES, EXEMPT_SECONDS, clock)
@@ -98,21 +99,21 @@ class ProviderWait:
         self._mixed_routes: TTLCache[str, None] = TTLCache(_MAX_ROUTES, MIXED_SECONDS, clock)
         """The routes of which a run has recently succeeded without any provider."""
         self._last_start_by_route: LRUCache[str, float] = LRUCache(_MAX_ROUTES)
-        """When each held route last started a run. A route without an entry may start one now."""
-        self._held_seconds_total = Counter(
+        """When each waiting route last started a run. A route without an entry may start one now."""
+        self._waited_seconds_total = Counter(
             "agent_provider_wait_seconds",
             "Time during which queued runs were waiting for a rate limit or an open circuit breaker.",
             registry=None,
         )
 
     def follow(self, providers: Providers) -> None:
-        """Begin to hold runs, and export the metrics."""
+        """Begin to make runs wait for providers, and export the metrics."""
         self._providers = providers
         runtime = self._runtime
-        runtime.limiter.holds = self._holds
+        runtime.limiter.must_wait = self._must_wait
         runtime.limiter.on_start = self._run_started
         runtime.metrics.rejected.labels(RejectReason.RATE_LIMIT.value)  # exports the series with the value 0
-        runtime.metrics.registry.register(self._held_seconds_total)
+        runtime.metrics.registry.register(self._waited_seconds_total)
 
     def succeeded(self, route: str, started_at: float) -> None:
         """Learn from a successful run which providers its route can do without."""
@@ -148,10 +149,10 @@ class ProviderWait:
         self._cutoffs.forget_old_starts(now)
         if self._providers is None or not limiter.waiting or (cause := self._cause()) is None:
             return
-        held_routes = {route for route in limiter.waiting_routes() if route not in self._exempt_routes}
-        if not held_routes:
+        waiting_routes = {route for route in limiter.waiting_routes() if route not in self._exempt_routes}
+        if not waiting_routes:
             return
-        self._held_seconds_total.inc(TICK_SECONDS)
+        self._waited_seconds_total.inc(TICK_SECONDS)
         if cause is RejectReason.BREAKER:
             cutoff = self._cutoffs.during_outage(now, self._providers.useful_wait_seconds())
         else:
@@ -160,11 +161,11 @@ class ProviderWait:
             cause,
             _RETRY_SECONDS,
             arrived_until=cutoff.general,
-            routes=held_routes,
+            routes=waiting_routes,
             light_until=cutoff.for_light_clients,
         )
 
-    def _holds(self, route: str) -> bool:
+    def _must_wait(self, route: str) -> bool:
         """Return whether the next run of a route must stay in the queue, even if a worker is free.
 
         Example: no model works, and a pod has 8 workers. With up to 3 busy, a route starts one run every 5 s, or any
@@ -197,7 +198,7 @@ class ProviderWait:
         if route in self._exempt_routes:
             return
         self._cutoffs.run_started(self._clock())
-        # While runs are or were just being held, this run counts as the route's test, and the next one has to wait.
+        # While runs wait or have just waited for a provider, this run is the route's test, and the next one must wait.
         if self._cause() or self._ramp.is_in_progress(self._clock()):
             self._last_start_by_route[route] = self._clock()
 
@@ -207,17 +208,17 @@ class ProviderWait:
 
     def _cause(self) -> RejectReason | None:
         """Return why new runs should wait now, or None if they need not."""
-        # A drain ends when no run is in flight, and would leave a held queue behind.
+        # A drain ends when no run is in flight, and would leave the waiting runs behind.
         if self._providers is None or not self._runtime.ready:
             return None
-        if self._providers.is_down() and self._outage_holds_runs():
+        if self._providers.is_down() and self._must_wait_for_outage():
             return RejectReason.BREAKER
-        if self._rate_limit_holds_runs(self._providers):
+        if self._must_wait_for_rate_limit(self._providers):
             return RejectReason.RATE_LIMIT
         return None
 
-    def _outage_holds_runs(self) -> bool:
-        """Return whether an open breaker is a reason to hold runs.
+    def _must_wait_for_outage(self) -> bool:
+        """Return whether an open breaker is a reason for runs to wait.
 
         It is if no model works. If another model works, runs may need only that one, so they start until the pod is
         crowded.
@@ -228,7 +229,7 @@ class ProviderWait:
             return True
         return self._runs_may_wait and self._is_crowded()
 
-    def _rate_limit_holds_runs(self, providers: Providers) -> bool:
+    def _must_wait_for_rate_limit(self, providers: Providers) -> bool:
         """Return whether a rate limit, or the slow growth that `Ramp` allows after one, forbids another run."""
         now = self._clock()
         running = self._runtime.running

@@ -1,6 +1,6 @@
 """Keeps requests waiting until a service that has been scaled to zero has a pod again. No I/O.
 
-This is part of the *standby*, a gate without an agent that receives the requests of such a service. The standby *holds*
+This is part of the *standby*, a gate without an agent that receives the requests of such a service. The standby *parks*
 a request: it keeps the connection open and does not respond. The operator polls the standby's *report*, learns of the
 request, and starts a pod. That is the *wake*.
 
@@ -35,11 +35,11 @@ A running operator polls more than twice in this time, and a new leader among it
 """
 
 
-class HoldError(Exception):
+class ParkingError(Exception):
     """A request cannot wait any longer. It was not sent."""
 
 
-class Hold:
+class Parking:
     """The waiting requests of one standby, and the state of the wake.
 
     Runs leave in the order of `FairQueue`, in which other clients can overtake a client with many waiting runs.
@@ -134,10 +134,10 @@ class Hold:
         """
         return bool(self._waiting_requests or self.pods.relies_on_dns or self.failure)
 
-    def expired(self) -> HoldError:
+    def expired(self) -> ParkingError:
         """Record that a request has waited for the maximum time, and return the error for its client."""
         self._has_expired = True
-        return HoldError(_UNATTENDED_MESSAGE if self.is_unattended else "no pod of the service has started in time")
+        return ParkingError(_UNATTENDED_MESSAGE if self.is_unattended else "no pod of the service has started in time")
 
     def close(self) -> None:
         """End the wait of every request, now and in the future, because the standby is shutting down."""
@@ -156,7 +156,7 @@ class Hold:
             client: The ID of the request's client, or an empty string if it is unknown.
 
         Raises:
-            HoldError: The queue is full, or a request of another client has displaced this one.
+            ParkingError: The queue is full, or a request of another client has displaced this one.
         """
         if len(self._queue) >= self._max_requests:
             self._make_room_for(client)
@@ -172,7 +172,7 @@ class Hold:
                     while not self._is_closed and not self._may_leave(waiter, is_run=is_run):
                         await self.changed()
                         if waiter.turn.cancelled():  # by `_make_room_for`
-                            raise HoldError(_FULL_MESSAGE)
+                            raise ParkingError(_FULL_MESSAGE)
         finally:
             self._waiting_requests -= 1
             self._waiting_runs -= is_run
@@ -180,7 +180,7 @@ class Hold:
             self._notify()  # another request is next
 
     def is_time_up(self, until: float) -> bool:
-        """Return whether a request that may be held until this monotonic time cannot be held any longer."""
+        """Return whether a request that may be parked until this monotonic time cannot wait any longer."""
         return self._is_closed or time.monotonic() >= until
 
     @contextmanager
@@ -201,11 +201,11 @@ class Hold:
         """Reject the newest run of a client with many waiting runs, to free a place in the full queue for `client`.
 
         Raises:
-            HoldError: There is no such run, so the new request is the one that is rejected.
+            ParkingError: There is no such run, so the new request is the one that is rejected.
         """
         displaced = self._queue.displaced_by(client)
         if displaced is None:
-            raise HoldError(_FULL_MESSAGE)
+            raise ParkingError(_FULL_MESSAGE)
         self._queue.remove(displaced)
         displaced.turn.cancel()
 
