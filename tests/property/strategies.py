@@ -152,7 +152,7 @@ def targets(draw: st.DrawFn, replicas: int) -> Target:
 def stories(
     draw: st.DrawFn, *, auto: bool = False
 ) -> list[tuple[Decision, Policy, Target, Observation, ControllerState, float]]:
-    """Draw a few passes of one object whose target follows the decisions, with the inputs of each."""
+    """Draw a few decisions for one object whose target follows them, with the inputs of each."""
     policy, memory, now = draw(policies(auto=auto)), ControllerState(), START
     replicas, story = draw(st.integers(0, 60)), []
     for _ in range(draw(st.integers(1, 6))):

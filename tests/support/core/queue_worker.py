@@ -20,7 +20,7 @@ from tests.support.core.worlds import POLICY, START, Loop
 
 SLOTS = 4
 SETTLED = 60
-"""Passes of 5 s that outlast the metrics window and the stabilization window."""
+"""Decisions, 5 s apart, that outlast the metrics window and the stabilization window."""
 FINISHES = JobPolicy(finish_on_sigterm=True, max_seconds=30)
 
 
@@ -47,5 +47,5 @@ def seen(waiting: float | Health | Signal, running: float | Health | Signal = 0,
     return Observation(START, signals)
 
 
-def run(loop: Loop, observation: Observation, passes: int = SETTLED) -> Decision:
-    return [loop.tick(observation) for _ in range(passes)][-1]
+def run(loop: Loop, observation: Observation, decisions: int = SETTLED) -> Decision:
+    return [loop.tick(observation) for _ in range(decisions)][-1]

@@ -28,7 +28,7 @@ class RestingDecider:
     def decide(
         self, policy: Policy, target: Target, observation: Observation, state: ControllerState, now: float
     ) -> Decision:
-        """Return the decision of one pass. The arguments are those of `core.decide.decide`."""
+        """Return one decision, computed or repeated. The arguments are those of `core.decide.decide`."""
         rest = self._rest
         is_same = rest is not None and rest.policy == policy and rest.target == target
         if rest is not None and is_same and lifecycle.may_repeat(rest, observation, now):

@@ -1,4 +1,4 @@
-"""Shared starting values for tests of the core, and a small loop that calls `decide` pass by pass."""
+"""Shared starting values for tests of the core, and a small loop that calls `decide` repeatedly."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ class FittedHpa:
         self._controller = Controller(maximum=self.maximum)
 
     def act(self, view: View, now: float) -> Orders:
-        """Run one pass of the HPA controller."""
+        """Make one decision of the HPA controller."""
         current, runs, recommended = view.replicas, view.gauge("in_flight"), None
         if runs is not None:
             recommended, _ = average_value_replicas(current, round(1000 * runs), round(1000 * self.targets[view.image]))

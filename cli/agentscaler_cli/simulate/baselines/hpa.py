@@ -86,7 +86,7 @@ class Controller:
     changes: list[Change] = field(default_factory=list)
 
     def step(self, current: int, recommended: int | None, now: float) -> int:
-        """Return the replicas after one pass. A recommendation of None (metric unavailable) changes nothing."""
+        """Return the replicas after one decision. A recommendation of None (metric unavailable) changes nothing."""
         if current > self.maximum or current < self.minimum:
             return min(max(current, self.minimum), self.maximum)
         if recommended is None:
@@ -155,7 +155,7 @@ class Hpa:
         self._request = round(1000 * self._full * variant.model.cpu_mean_cores)
 
     def act(self, view: View, now: float) -> Orders:
-        """Run one pass of the HPA controller."""
+        """Make one decision of the HPA controller."""
         current = view.replicas
         after = self._controller.step(current, self._recommended(view, current, now), now)
         return Orders(after, self.workers)

@@ -68,7 +68,7 @@ class Keda:
         self._threshold = round(1000 * self.target * full)
 
     def act(self, view: View, now: float) -> Orders:
-        """Run one pass of the HPA that KEDA created. It queries the trigger each time."""
+        """Make one decision of the HPA that KEDA created. It queries the trigger each time."""
         current = view.replicas
         if not view.seen:
             return Orders(self._controller.step(current, None, now), self.workers)

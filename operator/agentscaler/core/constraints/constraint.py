@@ -39,7 +39,7 @@ class Constraint(NamedTuple):
 
     @property
     def condition(self) -> str:
-        """The condition message. It is stable across passes, because every change causes a status write."""
+        """The condition message. It is stable across decisions, because every change causes a status write."""
         return self._format(self.cause.message)
 
     def _format(self, template: str) -> str:

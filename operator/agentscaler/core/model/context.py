@@ -4,7 +4,7 @@ The properties of the context answer the simple questions that many rules share,
 
 Terms:
 
-- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
+- A *decision* is one evaluation of one service: the operator reads its metrics and chooses its settings.
 - A *signal* is one number that the operator reads from Prometheus, such as the runs in flight of all pods.
 - An *estimator* is a function that learns one fact about the service from its metrics, such as the memory per run.
 - The *target* is the workload that the operator scales, usually a Deployment.
@@ -36,7 +36,7 @@ _SIGNS_OF_SETTINGS = (SignalName.APPLIED_GENERATION, SignalName.CACHE_BYTES, Sig
 
 
 class Knowledge(StrEnum):
-    """How much of the load the signals of this pass show."""
+    """How much of the load the signals of this decision show."""
 
     KNOWN = "Known"
     """All of the load is known, so capacity may grow or shrink."""
@@ -61,13 +61,13 @@ class DecisionContext:
     target: Target
     """What Kubernetes reports about the workload."""
     observation: Observation
-    """The signals of this pass."""
+    """The signals of this decision."""
     state: ControllerState
-    """What the operator has learned. After `build_context`, that includes this pass."""
+    """What the operator has learned. After `build_context`, that includes this observation."""
     now: float
     """The Unix time of the decision."""
     elapsed: float
-    """The seconds since the last decision. Each pass counts with at most `RATE_SECONDS`, because the measured rates
+    """The seconds since the last decision. Each decision counts with at most `RATE_SECONDS`, because the measured rates
     cover only that time.
     """
     value: Callable[[SignalName], float | None]
@@ -79,10 +79,10 @@ class DecisionContext:
     current: Settings
     """The settings from which this decision starts. They equal `live`, unless the user has just changed
     `spec.replicas`, and then have that count."""
-    passes: int = 1
-    """The number of passes that the observation stands for, normally 1. The operator skips decisions for an unused
-    service (see `rest`), and then learns from all skipped passes at once. An estimator that counts samples must count
-    the observation this many times.
+    decisions: int = 1
+    """The number of decisions that the observation stands for, normally 1. The operator skips decisions for an unused
+    service (see `rest`), and then learns from all skipped ones at once. An estimator that counts samples must count the
+    observation this many times.
     """
 
     def amount(self, name: SignalName) -> float:
@@ -92,13 +92,13 @@ class DecisionContext:
     def sample_weight(self, decay: float) -> float:
         """Return the weight of the observation in a sum of samples that has decayed by this factor over `elapsed`.
 
-        Estimators keep sums in which old samples lose weight. Each of the `passes` is one sample. The newest has the
-        weight 1, and each earlier one has decayed for its age. For example, 2 passes with a decay of 0.81 weigh 1 +
+        Estimators keep sums in which old samples lose weight. Each of the `decisions` is one sample. The newest has the
+        weight 1, and each earlier one has decayed for its age. For example, 2 decisions with a decay of 0.81 weigh 1 +
         0.9.
         """
-        if self.passes == 1:
+        if self.decisions == 1:
             return 1.0
-        return float(sum(decay ** (age / self.passes) for age in range(self.passes)))
+        return float(sum(decay ** (age / self.decisions) for age in range(self.decisions)))
 
     @property
     def work(self) -> Work | None:

@@ -13,7 +13,7 @@ Terms:
 
 - A *level* is a range of concurrent runs in one pod, named by its upper end. For example, level 8 covers 7 and 8 runs.
 - The *scout* is one pod that takes more runs than the others, to find out whether pods can serve that many.
-- A *pass* is one round of the operator's loop for one service: it reads the metrics and makes a decision.
+- A *decision* is one evaluation of one service: the operator reads its metrics and chooses its settings.
 """
 
 from __future__ import annotations
@@ -63,11 +63,11 @@ class Knee:
     is_certain: bool = False
     """Whether the evidence proves a ceiling. Until it does, one pod, the scout, may take more runs to test it."""
     noise_seconds: float = 10.0
-    """The noise of the evidence: the variance of the call time in one pass, divided by its mean."""
+    """The noise of the evidence: the variance of the call time between two decisions, divided by its mean."""
     noise_windows: float = 2.0
-    """The number of passes over which `noise_seconds` is averaged. The initial guess counts as two.
+    """The number of decisions over which `noise_seconds` is averaged. The initial guess counts as two.
 
-    A "window" here is the time between two passes, and not the metrics window.
+    A "window" here is the time between two decisions, and not the metrics window.
     """
 
 

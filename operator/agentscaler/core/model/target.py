@@ -87,7 +87,7 @@ class Standby:
     held_runs: int = 0
     """The number of requests that wait in the standby for a pod."""
     idle_seconds: float | None = None
-    """The shortest idle time of the agent's pods, read from their gates in this pass; None if any is unknown."""
+    """The shortest idle time of the agent's pods, read from their gates for this decision; None if any is unknown."""
     has_new_template: bool = False
     """Whether the pod template has changed since a pod was last ready, or a change of it is waiting."""
     wake_failure: str = ""

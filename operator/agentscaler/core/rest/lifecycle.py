@@ -8,12 +8,12 @@ The time in which it does so is a *rest*. A rest begins only if all of these are
 
 The rest ends after 10 minutes, or as soon as the metrics change.
 
-A *pass* is one round of the operator's loop for one service, and an *observation* is the metrics that it reads. The
-controller calls `after_decision` in each pass that has computed a decision. In each later pass it asks `may_repeat`,
-and if so calls `after_repeat`. Before it computes the next decision, it calls `catch_up.state_after`.
+An *observation* is the metrics that the operator reads for one decision. The controller calls `after_decision` for each
+decision that it has computed. Whenever a later one is due, it asks `may_repeat`, and if so calls `after_repeat`. Before
+it computes the next decision, it calls `catch_up.state_after`.
 
-Example: the metrics of an idle service stop changing at 12:00. The passes until 12:01 still compute decisions. Those
-until 12:11 repeat the last one. A run that arrives at 12:05 ends the rest in the first pass that sees it.
+Example: the metrics of an idle service stop changing at 12:00. The decisions until 12:01 are still computed. Those
+until 12:11 repeat the last one. A run that arrives at 12:05 ends the rest with the first observation that shows it.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from agentscaler.core.model.policy import Policy
 from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 from agentscaler.core.rest import catch_up
-from agentscaler.core.rest.record import Rest, skipped_pass
+from agentscaler.core.rest.record import Rest, skipped_decision
 from agentscaler.core.rest.signals import has_same_signals, is_unused
 
 CALM_SECONDS: Final = 60.0
@@ -58,7 +58,7 @@ def after_decision(
     now = decision.state.decided_at
     calm_since = now
     # The calm continues from the previous decision, unless the metrics have changed or the clock has moved backwards.
-    if previous is not None and previous.passed_at <= now and has_same_signals(previous.observation, observation):
+    if previous is not None and previous.latest_at <= now and has_same_signals(previous.observation, observation):
         calm_since = previous.calm_since
     rest = Rest(
         policy=policy,
@@ -69,41 +69,41 @@ def after_decision(
         until=now,  # So far, the record allows no repeat. It only carries `calm_since` to the next decision.
         state=decision.state,
         latest=observation,
-        passed_at=now,
+        latest_at=now,
     )
     if now - calm_since < CALM_SECONDS:
         return rest
     if not _would_last(rest):
         # `_would_last` costs as much as a decision. Returning None restarts the calm period, so that the check is not
-        # repeated in every pass.
+        # repeated for every decision.
         return None
     return replace(rest, until=now + REST_SECONDS)
 
 
 def may_repeat(rest: Rest, observation: Observation, now: float) -> bool:
-    """Return whether a pass with these metrics may repeat the decision, provided that nothing else has changed."""
+    """Return whether the decision may be repeated with these metrics, provided that nothing else has changed."""
     policy = rest.policy
-    # A long gap between two passes, or a clock that has moved backwards, needs the handling of a real decision.
-    is_on_time = 0 < now - rest.passed_at <= 2 * policy.interval_seconds
+    # A long gap between two decisions, or a clock that has moved backwards, needs the handling of a real decision.
+    is_on_time = 0 < now - rest.latest_at <= 2 * policy.interval_seconds
     if not is_on_time or now >= rest.until:
         return False
     # Leak detection keeps running during a rest. If it has found a leak, a decision has to react to it.
     if rest.state.leak is not None:
         return False
-    # A schedule that has begun or ended since the last pass changes the bounds on the replicas.
-    if policy.replicas.schedules and window(policy.replicas, now) != window(policy.replicas, rest.passed_at):
+    # A schedule that has begun or ended since the last decision changes the bounds on the replicas.
+    if policy.replicas.schedules and window(policy.replicas, now) != window(policy.replicas, rest.latest_at):
         return False
     # The controller passes the same observation again if it has not read the metrics, as for a service without pods.
     return observation is rest.latest or has_same_signals(rest.observation, observation)
 
 
 def after_repeat(rest: Rest, observation: Observation, now: float) -> Rest:
-    """Return the rest after a pass that has repeated its decision."""
-    skipped_passes = (*rest.skipped_passes, skipped_pass(observation))
-    rest = replace(rest, latest=observation, passed_at=now, skipped_passes=skipped_passes)
-    # Learning from the skipped passes normally waits for the end of the rest, but some of it has to happen on time.
+    """Return the rest after its decision has been repeated once more."""
+    skipped_decisions = (*rest.skipped_decisions, skipped_decision(observation))
+    rest = replace(rest, latest=observation, latest_at=now, skipped_decisions=skipped_decisions)
+    # Learning from the skipped decisions normally waits for the end of the rest, but some of it has to happen on time.
     if catch_up.is_due(rest, now):
-        return replace(rest, state=catch_up.state_after(rest), skipped_passes=())
+        return replace(rest, state=catch_up.state_after(rest), skipped_decisions=())
     return rest
 
 
@@ -125,7 +125,7 @@ def _is_settled(policy: Policy, target: Target, decision: Decision) -> bool:
     if is_workload_unreadable or are_pods_changing:
         return False
 
-    # The skipped passes are later recorded as copies of the last scrape, so the recent scrapes must show no load.
+    # The skipped decisions are later recorded as copies of the last scrape, so the recent scrapes must show no load.
     do_pods_report_runs = decision.work is not None
     if do_pods_report_runs and any(scrape.load or scrape.forecast_load for scrape in state.work):
         return False
@@ -148,12 +148,12 @@ def _would_last(rest: Rest) -> bool:
     with the same metrics, makes the decision that would follow it, and compares the two decisions.
     """
     interval_seconds = rest.policy.interval_seconds
-    repeats = int(REST_SECONDS // interval_seconds) - 1  # The last pass of those 10 minutes computes a decision.
+    repeats = int(REST_SECONDS // interval_seconds) - 1  # The last decision of those 10 minutes is computed.
     repeated_seconds = repeats * interval_seconds
-    last_repeat_at = rest.passed_at + repeated_seconds
+    last_repeat_at = rest.latest_at + repeated_seconds
     observation = _as_if_later(rest.observation, repeated_seconds)
-    skipped_passes = (skipped_pass(observation),) * repeats
-    full_rest = replace(rest, latest=observation, passed_at=last_repeat_at, skipped_passes=skipped_passes)
+    skipped_decisions = (skipped_decision(observation),) * repeats
+    full_rest = replace(rest, latest=observation, latest_at=last_repeat_at, skipped_decisions=skipped_decisions)
 
     state = catch_up.state_after(full_rest)
     decision = decide(rest.policy, rest.target, observation, state, last_repeat_at + interval_seconds)

@@ -1,7 +1,7 @@
 """What the operator remembers about a *rest*, in which it repeats its last decision for an unused service.
 
-A *pass* is one round of the operator's loop for one service. A pass that repeats the decision is *skipped*: it reads
-the metrics, but does not learn from them. The record keeps the little that is needed to learn from them later.
+A decision that only repeats the last one is *skipped*: the operator reads the metrics, but does not learn from them.
+The record keeps the little that is needed to learn from them later.
 
 A record also exists during the calm minute before a rest, to remember when that minute began. `is_in_progress` tells
 the two cases apart.
@@ -20,46 +20,46 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 
 
-class SkippedPass(NamedTuple):
-    """The two things that differ between the skipped passes of a rest, and that the operator learns from."""
+class SkippedDecision(NamedTuple):
+    """The two things that differ between the skipped decisions of a rest, and that the operator learns from."""
 
     scraped_at: float
-    """When Prometheus scraped the runs in flight that this pass has read, in Unix seconds."""
+    """When Prometheus scraped the runs in flight that were read for this decision, in Unix seconds."""
     cohort: Cohort | None
-    """The span of time for which the pods have reported their run times in this pass. It has no runs, but its start and
-    end decide where later cohorts begin.
+    """The span of time for which the pods have reported their run times for this decision. It has no runs, but its
+    start and end decide where later cohorts begin.
     """
 
 
 @dataclass(frozen=True)
 class Rest:
-    """A decision on an unused service, with its inputs and the passes that have repeated it. Times are Unix seconds."""
+    """A decision on an unused service, with its inputs and its repetitions. Times are Unix seconds."""
 
     policy: Policy
     target: Target
     observation: Observation
-    """The metrics of the decision. Those of later passes are compared with them."""
+    """The metrics of the decision. Those of later decisions are compared with them."""
     decision: Decision
     calm_since: float
     """Since when decisions have had the same inputs."""
     until: float
-    """When the rest ends. It is the time of the decision if no pass may repeat it."""
+    """When the rest ends. It is the time of the decision if that may not be repeated."""
     state: ControllerState
-    """What the operator has learned about the service, not counting the `skipped_passes`."""
+    """What the operator has learned about the service, not counting the `skipped_decisions`."""
     latest: Observation
-    """The metrics of the latest pass."""
-    passed_at: float
-    """The time of the latest pass."""
-    skipped_passes: tuple[SkippedPass, ...] = ()
-    """The passes that `state` has not learned from yet, oldest first. If there are any, the last is the latest pass."""
+    """The metrics of the latest decision, computed or skipped."""
+    latest_at: float
+    """The time of the latest decision, computed or skipped."""
+    skipped_decisions: tuple[SkippedDecision, ...] = ()
+    """The decisions that `state` has not learned from yet, oldest first. The last one, if any, is `latest`."""
 
     @property
     def is_in_progress(self) -> bool:
-        """Whether later passes may repeat the decision."""
+        """Whether the decision may be repeated."""
         return self.until > self.decision.state.decided_at
 
 
-def skipped_pass(observation: Observation) -> SkippedPass:
-    """Return what has to be remembered about a pass that has read these metrics."""
+def skipped_decision(observation: Observation) -> SkippedDecision:
+    """Return what has to be remembered about a skipped decision with these metrics."""
     scraped_at = observation.signal(SignalName.IN_FLIGHT).observed_at or observation.evaluated_at
-    return SkippedPass(scraped_at, observation.cohort)
+    return SkippedDecision(scraped_at, observation.cohort)

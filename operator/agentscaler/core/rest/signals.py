@@ -30,7 +30,7 @@ _NOISE: Final = {
 }
 """How far these signals may move during a rest, each in its own unit. They are never constant in an unused service.
 
-The idle time grows with every pass, so it may move by any amount. All signals that are not listed must stay the same.
+The idle time grows with every decision, so it may move by any amount. Unlisted signals must stay the same.
 
 The rate of slow readiness probes has no tolerance. The operator learns how many probes are slow in an idle pod, and
 later takes a higher share as a sign that the pod is full. A rest must not hide a change in that idle share.
@@ -68,7 +68,7 @@ def has_same_signals(before: Observation, after: Observation) -> bool:
     if before.rate_seconds != after.rate_seconds or before.service_buckets != after.service_buckets:
         return False
     # It also lists the open provider calls, and the runs whose times the pods have just reported (the cohort). The
-    # operator learns a pod's capacity from both, so a pass that has any must not be skipped.
+    # operator learns a pod's capacity from both, so a decision that has any must not be skipped.
     has_reported_runs = after.cohort is not None and bool(after.cohort.levels)
     if after.calls or has_reported_runs:
         return False

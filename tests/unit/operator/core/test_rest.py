@@ -110,8 +110,8 @@ def compared(script, policy=EVERY_15_SECONDS, target=ONE_POD):
     return rested.decisions, decider.repeats
 
 
-def idle(loop, passes, **values):
-    loop.ticks(passes, seconds=15.0, **(IDLE | values))
+def idle(loop, decisions, **values):
+    loop.ticks(decisions, seconds=15.0, **(IDLE | values))
 
 
 def test_an_unused_service_is_decided_once_in_ten_minutes():
@@ -133,10 +133,10 @@ def test_noise_in_memory_and_cpu_does_not_end_a_rest():
     assert compared(script)[1] > 85
 
 
-@pytest.mark.parametrize("passes", [20, 44, 45, 46])
-def test_the_first_load_adds_pods_at_once(passes):
+@pytest.mark.parametrize("idle_decisions", [20, 44, 45, 46])
+def test_the_first_load_adds_pods_at_once(idle_decisions):
     def script(loop):
-        idle(loop, passes)
+        idle(loop, idle_decisions)
         loop.tick(seconds=15.0, **FLOOD)
 
     decisions, repeats = compared(script)
@@ -208,4 +208,4 @@ def test_a_leak_in_an_unused_service_is_found():
             idle(loop, 1, memory_max_bytes=used, memory_mean_bytes=used)
         found_after.append(len(loop.decisions))
     assert decider.repeats
-    assert 0 <= found_after[1] - found_after[0] <= 1  # A leak that is found in a rest is reported in the next pass.
+    assert 0 <= found_after[1] - found_after[0] <= 1  # A leak that is found in a rest is reported by the next decision.

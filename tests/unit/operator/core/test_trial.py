@@ -68,7 +68,7 @@ def test_a_queue_that_has_shown_no_job_may_have_the_wrong_name() -> None:
     empty = run(loop, seen(0))
     assert (empty.may_miss_work, empty.recommended_replicas) == (True, 3)
     assert any("check the queue's name" in each.message for each in empty.conditions)
-    run(loop, seen(0, running=1), passes=1)
+    run(loop, seen(0, running=1), decisions=1)
     assert not run(loop, seen(0)).may_miss_work
 
 

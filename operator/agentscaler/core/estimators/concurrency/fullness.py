@@ -8,8 +8,8 @@ combines them with the other evidence:
 - Readiness probes have to wait, as with a blocked event loop.
 
 The last two are a *utilization* from 0 to 1: the used share of the CPU limit, and the share of slow probes. This module
-takes a sample of both in each *pass*, which is one decision of the operator, every 15 s by default. The module
-`utilization` averages several samples into a *measurement*, and estimates from it the runs at which a pod is full.
+takes a sample of both in each decision, every 15 s by default. The module `utilization` averages several samples into
+a *measurement*, and estimates from it the runs at which a pod is full.
 
 These signs need no comparison of run times, so they take effect within about a minute, however long runs are.
 
@@ -32,13 +32,13 @@ from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.values import replace
 
 CPU_MEASUREMENT_SECONDS = 30.0
-"""The time over which one measurement of the CPU is averaged, two passes by default. More would delay the reaction."""
+"""The time over which a measurement of the CPU is averaged, two decisions by default. More would delay the reaction."""
 PROBES_PER_MEASUREMENT = 15.0
 """The number of probes in one measurement. Each probe is only slow or not, so a share needs a number of them."""
 
 
 def learn_fullness(ctx: DecisionContext, capacity: Capacity, planned_runs: int) -> Capacity:
-    """Return the capacity with the direct signs of this pass. Each pod is currently planned for `planned_runs`."""
+    """Return the capacity with the latest direct signs. Each pod is currently planned for `planned_runs`."""
     if _queues_overflow_without_remedy(ctx):
         # The limits from these signs keep runs in the queue, where they now certainly fail. The signs may have another
         # cause than a full pod, so admitting the runs is the smaller risk, and the limits are dropped.
@@ -62,7 +62,7 @@ def _queues_overflow_without_remedy(ctx: DecisionContext) -> bool:
 
 
 def _with_utilizations(ctx: DecisionContext, capacity: Capacity, planned_runs: int) -> Capacity:
-    """Add one sample for each pass to the measurements of the CPU and of the probes."""
+    """Add one sample for each decision to the measurements of the CPU and of the probes."""
     cpu_limit = ctx.target.cpu_limit_cores
     cpu = capacity.cpu if cpu_limit else Utilization()  # If the limit has been removed, so is what it showed.
     probes = capacity.probes
@@ -73,20 +73,20 @@ def _with_utilizations(ctx: DecisionContext, capacity: Capacity, planned_runs: i
 
     pods = max(fmean(scrape.pods for scrape in scrapes), 1.0)
     runs_per_pod = fmean(scrape.running for scrape in scrapes) / pods
-    # `ctx.passes` is normally 1. The operator skips passes for an unused service, and later adds a sample for each.
-    seconds_per_pass = ctx.elapsed / ctx.passes
+    # `ctx.decisions` is normally 1. For an unused service, each skipped decision later adds a sample.
+    seconds_per_decision = ctx.elapsed / ctx.decisions
 
     cores = ctx.value(SignalName.CPU_CORES)
     if cpu_limit and cores is not None:
-        weight = seconds_per_pass / CPU_MEASUREMENT_SECONDS
-        for _ in range(ctx.passes):
+        weight = seconds_per_decision / CPU_MEASUREMENT_SECONDS
+        for _ in range(ctx.decisions):
             cpu = with_sample(cpu, weight, runs_per_pod, cores / pods / cpu_limit, planned_runs)
 
     probe_rate = ctx.value(SignalName.PROBE_RATE)
     slow_probe_rate = ctx.value(SignalName.SLOW_PROBE_RATE)
     if probe_rate and slow_probe_rate is not None:
-        weight = probe_rate * seconds_per_pass / PROBES_PER_MEASUREMENT
-        for _ in range(ctx.passes):
+        weight = probe_rate * seconds_per_decision / PROBES_PER_MEASUREMENT
+        for _ in range(ctx.decisions):
             probes = with_sample(probes, weight, runs_per_pod, slow_probe_rate / probe_rate, planned_runs)
 
     return replace(capacity, cpu=cpu, probes=probes)

@@ -9,7 +9,7 @@ cap*, an upper bound on the workers that applies whatever the estimate says.
 
 Terms:
 
-- A *pass* is one decision of the operator, every 15 s by default.
+- The operator makes a *decision* for a service every 15 s by default.
 - The *version* of the pods changes with their template, a restart or a resize.
 - A *cut* is a reduction of the cap.
 - In `PodLimit`, `max_workers` is the cap, and `killed_at` is the time of the last kill that was counted. `cut_at` and
@@ -34,8 +34,8 @@ KILL_FACTOR = 0.85
 """The factor by which each OOMKilled pod lowers the worker cap. A smaller factor would end the kills in fewer steps,
 but take more workers than necessary."""
 MAX_KILLS = 3
-"""The most kills that lower the cap in one pass, because one burst can kill many pods. The kill budget can also save
-up for only this many, so that a long calm period does not excuse a series of kills."""
+"""The most kills that lower the cap in one decision, because one burst can kill many pods. The kill budget can also
+save up for only this many, so that a long calm period does not excuse a series of kills."""
 KILL_BUDGET = 0.002
 """The share of all runs that OOM kills may abort before workers are reduced: a fifth of the error budget of a 99 %
 SLO."""
@@ -94,7 +94,7 @@ def learn_kills(ctx: DecisionContext) -> PodLimit:
 
 
 def _recovered_cap(ctx: DecisionContext, earned_runs: float, runs_per_kill: float, version_at_cut: str) -> float:
-    """Return the worker cap after it has recovered for one pass."""
+    """Return the worker cap after it has recovered for one decision."""
     old = ctx.state.pod_limit
     if ctx.observation.evaluated_at - old.cut_at > CAP_LIFETIME_SECONDS:
         return NO_CAP

@@ -66,16 +66,16 @@ def learn_footprint(ctx: DecisionContext) -> Footprint:
     # Plain regression is misled only if the workers fall as runs grow. That cannot happen to pods without a limit.
     if ctx.has_worker_limit:
         footprint = _rotated_toward(ctx, scrape)
-    # A pass is one decision. For an unused service, the operator skips passes, and this scrape stands for all of them.
-    # Otherwise `ctx.passes` is 1.
-    for _ in range(ctx.passes):
-        footprint = _after_one_pass(ctx, footprint, scrape)
+    # For an unused service, the operator skips decisions, and this scrape stands for all of them.
+    # Otherwise `ctx.decisions` is 1.
+    for _ in range(ctx.decisions):
+        footprint = _after_one_decision(ctx, footprint, scrape)
     return replace(footprint, response=update_response(ctx, scrape.busiest_runs, scrape.largest_bytes))
 
 
-def _after_one_pass(ctx: DecisionContext, footprint: Footprint, scrape: _Scrape) -> Footprint:
-    """Add the scrape to the line and to the excess, for one of the passes that it stands for."""
-    seconds = ctx.elapsed / ctx.passes
+def _after_one_decision(ctx: DecisionContext, footprint: Footprint, scrape: _Scrape) -> Footprint:
+    """Add the scrape to the line and to the excess, for one of the decisions that it stands for."""
+    seconds = ctx.elapsed / ctx.decisions
     old_weight = 0.5 ** (seconds / LONG_TERM_SECONDS)
     moments = _with_sample(footprint.moments, old_weight, scrape.mean_runs, scrape.mean_bytes)
     line = fitted_line(replace(footprint, moments=moments))

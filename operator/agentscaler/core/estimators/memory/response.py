@@ -64,10 +64,10 @@ def update_response(ctx: DecisionContext, runs: float, used_bytes: float) -> Mem
     if sampled_at > previous_at:
         seconds = sampled_at - previous_at
         risen_share = max(byte_change, 0.0) / max(used_bytes, 1.0)
-        # A gap in the metrics counts as at most a minute per decision, so it does not erase the evidence. `ctx.passes`
-        # is the number of decisions that this call stands for. It and `sample_weight` are 1 unless the service is
-        # unused.
-        fading_seconds = min(seconds, ctx.passes * RATE_SECONDS)
+        # A gap in the metrics counts as at most a minute per decision, so it does not erase the evidence.
+        # `ctx.decisions` is the number of decisions that this call stands for. It and `sample_weight` are 1 unless the
+        # service is unused.
+        fading_seconds = min(seconds, ctx.decisions * RATE_SECONDS)
         old_weight = 0.5 ** (fading_seconds / HALF_LIFE_SECONDS + risen_share / HALF_LIFE_RISE)
         change_count = old_weight * change_count + ctx.sample_weight(old_weight)
         byte_squares = old_weight * byte_squares + byte_change * byte_change

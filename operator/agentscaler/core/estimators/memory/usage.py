@@ -1,8 +1,7 @@
 """How much memory and CPU have the pods of the current image used?
 
 The command line recommends resource requests and limits for the agent container (see `explanation.pod_size`). This
-module collects the evidence for that in `Usage`. It runs in each *pass*, which is one decision of the operator, and
-records four things:
+module collects the evidence for that in `Usage`. It runs in each decision, and records four things:
 
 - The *peaks*: the highest memory of any pod, and the highest CPU use of an average pod. The recommended size has to
   cover them. They decay slowly, so that an old peak does not count forever.
@@ -89,7 +88,7 @@ def learn_usage(ctx: DecisionContext) -> Usage:
 
 
 def _without_measurement(ctx: DecisionContext, old: Usage, largest_bytes: float) -> Usage:
-    """Record only an OOM kill and a new peak, in a pass without memory metrics, without ready pods, or in a rollout."""
+    """Record only an OOM kill and a new peak: without memory metrics, without ready pods, or in a rollout."""
     # A kill counts without metrics too, because a pod that is killed at startup is never scraped.
     killed_bytes = _limit_at_last_kill(ctx, old)
     # During a rollout, the largest pod may still run the old image, and must not set the peak of the new one. If the
@@ -112,19 +111,19 @@ def _limit_at_last_kill(ctx: DecisionContext, old: Usage) -> float:
 def _smoothed_cores_per_pod(ctx: DecisionContext, old: Usage) -> float:
     """Return the moving average of the CPU use of an average pod.
 
-    Each pass moves the average a part of the way to the current value. With a pass every 15 s, that part is
+    Each decision moves the average a part of the way to the current value. With a decision every 15 s, that part is
     15 / 300 = 5 %. If the average is 0.2 cores and pods now use 1.2, it becomes 0.25.
     """
     total_cores = ctx.value(SignalName.CPU_CORES)
     if total_cores is None:
         return old.cores
-    # `ctx.passes` is normally 1, and so is `effective_passes`. For an unused service, the operator skips passes, and
-    # one call makes up for several. Each of them would have moved the average by 5 % of the remaining distance, so two
-    # passes count as 1 + 0.95 = 1.95.
-    share_per_pass = min(ctx.elapsed / ctx.passes / CPU_SMOOTHING_SECONDS, 1.0)
-    effective_passes = ctx.sample_weight((1.0 - share_per_pass) ** ctx.passes)
+    # `ctx.decisions` is normally 1, and so is `effective_decisions`. For an unused service, the operator skips
+    # decisions, and one call makes up for several. Each of them would have moved the average by 5 % of the remaining
+    # distance, so two decisions count as 1 + 0.95 = 1.95.
+    share_per_decision = min(ctx.elapsed / ctx.decisions / CPU_SMOOTHING_SECONDS, 1.0)
+    effective_decisions = ctx.sample_weight((1.0 - share_per_decision) ** ctx.decisions)
     distance = total_cores / ctx.target.ready_replicas - old.cores
-    return old.cores + distance * share_per_pass * effective_passes
+    return old.cores + distance * share_per_decision * effective_decisions
 
 
 def _updated_floors(ctx: DecisionContext, old: Usage, largest_bytes: float) -> tuple[float, ...]:

@@ -32,7 +32,7 @@ SHARE_KEPT_AFTER_RELEASE = 2 / 3
 
 
 def learn_search(ctx: DecisionContext) -> Search:
-    """Add the last pass to the evidence, and move the good rate or the limit if that suffices."""
+    """Add the latest observation to the evidence, and move the good rate or the limit if that suffices."""
     search = _without_outdated_results(ctx, ctx.state.search)
     work = ctx.work
     if work is None or not _are_runs_known(ctx):

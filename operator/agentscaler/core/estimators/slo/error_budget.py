@@ -47,8 +47,8 @@ def count_ended(ctx: DecisionContext) -> Ended:
     The result also carries a run time for `estimators.bottleneck`, which has nothing to do with errors.
     """
     previous = ctx.state.ended
-    # `ctx.passes` is 1, except for an unused service, for which one update covers several skipped decisions.
-    seconds = min(ctx.elapsed, MAX_COUNTED_INTERVALS * ctx.passes * ctx.policy.interval_seconds)
+    # `ctx.decisions` is 1, except for an unused service, for which one update covers several skipped decisions.
+    seconds = min(ctx.elapsed, MAX_COUNTED_INTERVALS * ctx.decisions * ctx.policy.interval_seconds)
     decay = exp(-seconds / LONG_TERM_SECONDS)
     new_runs = ctx.amount(SignalName.REQUEST_RATE_60) * seconds
     new_failures = new_runs * min(ctx.failed_share, 1.0)

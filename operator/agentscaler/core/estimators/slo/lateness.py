@@ -86,8 +86,8 @@ def count_late(ctx: DecisionContext) -> Lateness:
     decay = 0.5 ** (ctx.elapsed / HALF_LIFE_SECONDS)
     new_runs = runs_per_second * ctx.elapsed
     # This is simply `ctx.elapsed`, except for an unused service. One update then covers several skipped decisions
-    # (`ctx.passes`), and the seconds of the earlier ones are decayed as if each had been counted on time.
-    new_seconds = ctx.sample_weight(decay) * ctx.elapsed / ctx.passes
+    # (`ctx.decisions`), and the seconds of the earlier ones are decayed as if each had been counted on time.
+    new_seconds = ctx.sample_weight(decay) * ctx.elapsed / ctx.decisions
     return Lateness(
         runs=previous.runs * decay + new_runs,
         late=previous.late * decay + late_share * new_runs,

@@ -19,7 +19,7 @@ from tests.support.core.worlds import START, Loop, condition, observe
 
 FOUND = 6
 BOUNDS = {"min": 1, "max": 20}
-PASS_SECONDS = 15.0
+DECISION_SECONDS = 15.0
 
 
 def policy(*, minimum=1, maximum=20, target_seconds=30, replicas=None, **fields):
@@ -52,12 +52,12 @@ NOTHING = requests(0.0, 0.0)
 
 def run(loop, minutes, signals, *, has_gauge=True, buckets=()):
     """Make the decisions of some minutes, and return the last one."""
-    for _ in range(round(60 * minutes / PASS_SECONDS)):
+    for _ in range(round(60 * minutes / DECISION_SECONDS)):
         pods = dict.fromkeys(("pods_reporting", "targets", "targets_up"), float(loop.target.replicas))
-        seen = observe(loop.now + PASS_SECONDS, **pods | signals)
+        seen = observe(loop.now + DECISION_SECONDS, **pods | signals)
         in_flight = replace(seen.signal(SignalName.IN_FLIGHT), derived=not has_gauge)
         seen = replace(seen, signals={**seen.signals, SignalName.IN_FLIGHT: in_flight}, service_buckets=buckets)
-        decision = loop.tick(seen, seconds=PASS_SECONDS)
+        decision = loop.tick(seen, seconds=DECISION_SECONDS)
     return decision
 
 

@@ -87,7 +87,7 @@ def test_larger_runs_lower_workers_before_the_objective_is_exceeded() -> None:
 
 
 def steady(loop: Loop, ticks: int, runs: float, rare_mebibytes: float = 0.0, **values: Any) -> Decision:
-    """Run several passes with evenly spread runs of 20 MiB. One run uses `rare_mebibytes` more."""
+    """Make several decisions with evenly spread runs of 20 MiB. One run uses `rare_mebibytes` more."""
     for _ in range(ticks):
         pods, rare = loop.target.replicas, rare_mebibytes * MEBIBYTE
         used = BASE_BYTES + 32 * MEBIBYTE + RUN_BYTES * runs / pods
@@ -355,15 +355,15 @@ def test_scale_in_keeps_headroom() -> None:
 
 
 @pytest.mark.parametrize(
-    ("run_seconds", "queued", "passes"), [(0.5, 0.0, 0), (12, 0.0, 3), (600, 0.0, 13), (12, 200.0, 0)]
+    ("run_seconds", "queued", "decisions"), [(0.5, 0.0, 0), (12, 0.0, 3), (600, 0.0, 13), (12, 200.0, 0)]
 )
 def test_workers_rise_one_run_time_after_a_change_or_at_once_in_a_surge(
-    run_seconds: float, queued: float, passes: int
+    run_seconds: float, queued: float, decisions: int
 ) -> None:
     loop = Loop(WIDE, state=KNOWN)
     loop.state = replace(KNOWN, settings=Settings(2, 4), tuned_at=loop.now)
-    seen = [workers(steady(loop, 1, 2.0, service_time=run_seconds, queue_depth=queued)) for _ in range(passes + 1)]
-    assert seen == [4] * passes + [FITS]
+    seen = [workers(steady(loop, 1, 2.0, service_time=run_seconds, queue_depth=queued)) for _ in range(decisions + 1)]
+    assert seen == [4] * decisions + [FITS]
 
 
 def test_workers_shrink_without_a_line_when_mean_memory_exceeds_the_objective() -> None:

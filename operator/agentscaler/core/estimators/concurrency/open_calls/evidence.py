@@ -4,8 +4,8 @@
 upper bound (1, 2, 3, 4, 5, 6, 8, 10 and so on). Each level has two sums: the seconds that runs spent in pods at that
 level, and the seconds for which calls were open there. Their ratio is the calls per run.
 
-This module adds the new counts of each *pass*, which is one decision of the operator, every 15 s by default. It also
-measures how noisy those counts are, so that `fit` knows how far to trust them.
+This module adds the new counts of each decision, every 15 s by default. It also measures how noisy those counts are,
+so that `fit` knows how far to trust them.
 
 Invariant: all evidence fades, so that the sums follow an agent that changes.
 
@@ -33,9 +33,9 @@ have been in a slow tool, and so have shown a false ceiling. No pod returns to t
 evidence has to fade quickly."""
 MIXED_EVIDENCE_SECONDS = 20.0
 """The time constant during and after a rollout, while the evidence may come from the pods of an earlier version.
-Evidence then lasts only a pass or two."""
-NOISE_PASSES = 100.0
-"""The noise of the open calls is a moving average over this many passes, 25 minutes by default."""
+Evidence then lasts only a decision or two."""
+NOISE_DECISIONS = 100.0
+"""The noise of the open calls is a moving average over this many decisions, 25 minutes by default."""
 TYPICAL_RUNS = {level: (below + 1 + level) / 2 for below, level in pairwise((0, *LEVELS))}
 """The middle of each level. For example, level 12 covers the pods with 11 or 12 runs, so it has 11.5."""
 
@@ -43,7 +43,7 @@ TYPICAL_RUNS = {level: (below + 1 + level) / 2 for below, level in pairwise((0, 
 def updated_levels(
     old: Knee, counted: tuple[CallLevel, ...], seconds: float, *, is_mixed: bool
 ) -> tuple[CallLevel, ...]:
-    """Fade the sums of each level for the `seconds` since the last pass, and add the new counts to them.
+    """Fade the sums of each level for the `seconds` since the last decision, and add the new counts to them.
 
     `is_mixed` says that pods of an earlier version may have contributed to the sums.
     """
@@ -75,8 +75,8 @@ def updated_levels(
 def with_updated_noise(old: Knee, counted: tuple[CallLevel, ...]) -> Knee:
     """Update the noise with how far the new call time is from what the earlier evidence predicts for each level.
 
-    The noise is the variance of the call time in one pass, divided by its mean. That ratio does not grow with the
-    number of pods, because independent pods add to the variance and to the mean alike.
+    The noise is the variance of the call time between two decisions, divided by its mean. That ratio does not grow with
+    the number of pods, because independent pods add to the variance and to the mean alike.
     """
     calls_per_run = {level.concurrency: level.calls_per_run for level in old.levels}
     seen_and_expected = [
@@ -88,9 +88,9 @@ def with_updated_noise(old: Knee, counted: tuple[CallLevel, ...]) -> Knee:
     if call_seconds < 1:  # There were hardly any calls, and the division below would be unreliable.
         return old
 
-    noise_of_pass = sum((seen - expected) ** 2 for seen, expected in seen_and_expected) / call_seconds
-    # The first passes give a plain mean. From `NOISE_PASSES` on, it becomes a moving average.
-    earlier_passes = max(old.noise_windows, 0.0)
-    passes = min(earlier_passes + 1, NOISE_PASSES)
-    mean_noise = old.noise_seconds + (noise_of_pass - old.noise_seconds) / passes
-    return replace(old, noise_seconds=mean_noise, noise_windows=passes)
+    noise_of_decision = sum((seen - expected) ** 2 for seen, expected in seen_and_expected) / call_seconds
+    # The first decisions give a plain mean. From `NOISE_DECISIONS` on, it becomes a moving average.
+    earlier_decisions = max(old.noise_windows, 0.0)
+    decisions = min(earlier_decisions + 1, NOISE_DECISIONS)
+    mean_noise = old.noise_seconds + (noise_of_decision - old.noise_seconds) / decisions
+    return replace(old, noise_seconds=mean_noise, noise_windows=decisions)

@@ -90,14 +90,14 @@ def _with_sample(
 ) -> tuple[tuple[Floor, ...], Floor]:
     """Return the marks and the window in progress after one more sample."""
     window = climb.window
-    # The window is still in progress: update its lowest and highest memory, and its mean runs. `ctx.passes` is the
+    # The window is still in progress: update its lowest and highest memory, and its mean runs. `ctx.decisions` is the
     # number of decisions that this sample stands for, which is 1 unless the service is unused.
     if window is not None and ctx.now - window.at < ctx.policy.window_seconds:
-        samples = window.samples + ctx.passes
+        samples = window.samples + ctx.decisions
         return climb.marks, Floor(
             at=window.at,
             held_bytes=min(window.held_bytes, held_bytes),
-            runs=window.runs + ctx.passes * (runs - window.runs) / samples,
+            runs=window.runs + ctx.decisions * (runs - window.runs) / samples,
             peak_bytes=max(window.peak_bytes, held_bytes),
             samples=samples,
         )

@@ -41,8 +41,8 @@ def loop(proven=32.0, replicas=4, **capacity):
     return Loop(policy, target, ControllerState(Settings(replicas, 64), capacity=learned))
 
 
-def report(world, passes, runs, cpu=0.0, slow_probes=0.0, **values):
-    """Report the same runs and utilization per pod in each pass, whatever was decided."""
+def report(world, decisions, runs, cpu=0.0, slow_probes=0.0, **values):
+    """Report the same runs and utilization per pod for each decision, whatever was decided."""
     target, pods = world.target, world.target.replicas
     signals = {
         "in_flight": runs * pods,
@@ -59,7 +59,7 @@ def report(world, passes, runs, cpu=0.0, slow_probes=0.0, **values):
         "probe_rate": pods / 10,
         "slow_probe_rate": slow_probes * pods / 10,
     }
-    for _ in range(passes):
+    for _ in range(decisions):
         world.target = target
         decision = world.tick(seconds=15, **(signals | values))
     world.target = target

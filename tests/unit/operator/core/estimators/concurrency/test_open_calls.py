@@ -20,11 +20,11 @@ RUNS = {2: 2, 4: 4, 6: 6, 8: 7.5, 12: 11.5, 16: 14.5, 24: 22.5, 32: 28.5}
 LONG = Agent(seconds=900, sigma=0.1, timeout=4000, grace=4000, calling=0.85)
 
 
-def after(calls, levels=RUNS, old=None, passes=4):
-    """Return the estimate after a pod has spent some passes at each level."""
+def after(calls, levels=RUNS, old=None, decisions=4):
+    """Return the estimate after a pod has spent some decisions at each level."""
     found = old or Knee()
     for level in levels:
-        for _ in range(passes):
+        for _ in range(decisions):
             found = knee.update(found, (CallLevel(level, 15 * RUNS[level], 15 * calls(RUNS[level])),), 15)
     return found
 
@@ -58,14 +58,14 @@ def test_a_few_embeddings_say_nothing():
 
 
 def test_a_single_level_never_makes_a_ceiling_certain():
-    found = after(lambda _: 1.0, [32], passes=100)
+    found = after(lambda _: 1.0, [32], decisions=100)
     assert (found.ceiling, found.is_suspected) == (None, True)
 
 
 @pytest.mark.parametrize("pool", [6, inf])
 def test_conclusions_outlast_their_evidence(pool):
     day = after(lambda runs: 0.9 * min(runs, pool))
-    night = after(lambda runs: 0.9 * runs, [2], day, passes=1000)
+    night = after(lambda runs: 0.9 * runs, [2], day, decisions=1000)
     assert len(night.levels) == 1
     assert (night.runs, night.ceiling, night.is_certain) == (day.runs, day.ceiling, False)
 

@@ -314,8 +314,8 @@ def test_no_job_is_lost_and_the_service_returns_to_zero(
     bursts: list[tuple[list[float], int, bool]], finishes: bool, grace: float
 ) -> None:
     broker = Broker(Loop(worker(JobPolicy(finishes, 400), 0), Target(0, 0, grace_seconds=grace)))
-    for durations, passes, blind in bursts:
-        for number in range(passes):
+    for durations, decisions, blind in bursts:
+        for number in range(decisions):
             broker.step([] if number else durations, blind)
     for _ in range(600):
         broker.step([])

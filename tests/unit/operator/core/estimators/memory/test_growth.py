@@ -17,7 +17,7 @@ EIGHT = replace(POLICY, workers=WorkerPolicy(min=1, max=32, initial=8))
 
 
 def feed(loop: Loop, ticks: int, per_run_mebibytes: float, **values: Any) -> Decision:
-    """Run several passes with twenty runs of this size, spread over the ready pods, above the base of `FOOTPRINT`."""
+    """Decide repeatedly with twenty runs of this size, spread over the ready pods, above the base of `FOOTPRINT`."""
     for _ in range(ticks):
         runs = 20.0 / loop.target.ready_replicas
         used = (150.0 + per_run_mebibytes * runs) * MEBIBYTE

@@ -14,12 +14,12 @@ BASE, LIMIT, WORKERS = 100e6, 1000e6, 4
 
 
 def extra_runs(
-    run_bytes: float, passes: int = 24, max_workers: float = PodLimit.max_workers, accepted: int = 0, **bounds: int
+    run_bytes: float, decisions: int = 24, max_workers: float = PodLimit.max_workers, accepted: int = 0, **bounds: int
 ) -> int | None:
     policy = replace(POLICY, workers=WorkerPolicy(mode=Mode.OFF, **{"initial": WORKERS, **bounds}))
     target = replace(TARGET, replicas=1, ready_replicas=1, memory_limit_bytes=int(LIMIT))
     world = Loop(policy, target, ControllerState(Settings(1, WORKERS)))
-    for number in range(passes):
+    for number in range(decisions):
         runs = WORKERS - number % 3
         used = BASE + runs * run_bytes
         world.target = target
@@ -35,7 +35,7 @@ def test_extra_runs_use_only_the_memory_below_the_limit(run_bytes, expected):
 
 
 def test_a_pod_above_its_objective_gets_one_extra_run_while_the_size_of_a_run_is_unknown():
-    assert extra_runs(210e6, passes=1) == 1
+    assert extra_runs(210e6, decisions=1) == 1
 
 
 def test_an_agent_with_a_maximum_of_one_worker_gets_no_extra_run():
