@@ -53,21 +53,27 @@ def pop(state: State, queue: int) -> int:
 
 
 @compiled
-def refuse(state: State, request: int, now: float) -> None:
-    """Reject a request because of an open circuit breaker."""
-    state.queue_counters[layout.REJECTED_BREAKER] += 1
-    if outage_share(state, now) == 0.0:
-        state.ints[layout.HEALTHY_REFUSALS] += 1
+def _reject(state: State, request: int, now: float) -> None:
+    """End a request without a run. A request that was queued has counted as an arrival, so its wait is recorded."""
     if now > state.arrival[request]:
         note_wait(state, now - state.arrival[request])
     conclude(state, request, layout.REFUSED)
 
 
 @compiled
-def overflow(state: State, request: int) -> None:
+def refuse(state: State, request: int, now: float) -> None:
+    """Reject a request because of an open circuit breaker."""
+    state.queue_counters[layout.REJECTED_BREAKER] += 1
+    if outage_share(state, now) == 0.0:
+        state.ints[layout.HEALTHY_REFUSALS] += 1
+    _reject(state, request, now)
+
+
+@compiled
+def overflow(state: State, request: int, now: float) -> None:
     """Reject a request because the queue is full."""
     state.queue_counters[layout.REJECTED] += 1
-    conclude(state, request, layout.REFUSED)
+    _reject(state, request, now)
 
 
 @compiled
@@ -111,7 +117,7 @@ def serve(state: State, now: float) -> None:
         ):
             push(state, pod, request)
         else:
-            overflow(state, request)
+            overflow(state, request, now)
 
 
 @compiled
@@ -120,7 +126,7 @@ def submit(state: State, request: int, now: float) -> None:
     queued = state.queue_length[SHARED]
     size = state.constants[layout.QUEUE_SIZE]
     if queued >= size and queued >= queue_room(state, ready_pods(state), now) * ready_pods(state):
-        overflow(state, request)
+        overflow(state, request, now)
         return
     push(state, SHARED, request)
     serve(state, now)

@@ -231,3 +231,12 @@ def test_refusals_for_a_quota_count_against_no_policy() -> None:
     row = simulate(steady(agent(quota_share=0.3)), "static", replicas=2)
     assert row.failed_percent == pytest.approx(30, abs=5)
     assert (row.long_p95_seconds, row.long_failed_percent, row.violation_percent) == (8, 0, 0)
+
+
+def test_queued_runs_stay_counted_as_arrivals_if_a_scale_in_rejects_them() -> None:
+    w = played(replace(agent(workers=1, queue_size=3), routing=Routing.RANDOM), [1.0] * 40, 50.0, 2.0, pods=2)
+    w.scrape_load()
+    w.order(Orders(1))
+    w.advance(7.0)
+    assert w.state.ints[layout.QUEUED_N] == 3
+    assert w.scrape_load().arrival_rate(15.0) == 0
