@@ -77,6 +77,13 @@ PARTS = (
 )
 MORE = (
     Part(
+        "random-sampled",
+        "Random routing, free workers, memory sampled every 10 to 20 s",
+        Variant(workers=Workers.FREE, routing=Routing.RANDOM, memory_sample_seconds=15),
+        (OURS,),
+        None,
+    ),
+    Part(
         "shared-8",
         "Shared queue, 8 workers",
         FROZEN,
