@@ -2,6 +2,7 @@
 
 from benchmarks.tuning import report
 from benchmarks.tuning.outcomes import Case, Measure, Part
+from tests.support import ROOT
 
 MEASURES = (Measure("{:.0f} % queue", margin=5), Measure("{:.0f} % miss", margin=5))
 
@@ -30,3 +31,9 @@ def test_the_summary_picks_the_best_value_for_each_load_and_marks_a_loss_of_tuni
     other = Case("other", (0, 30), {"small": (0, 90), "large": (0, 20)})
     row = "| Cache | small: 0 % queue, 50 % miss | 0 % queue, 15 % miss | **0 % queue, 30 % miss** |"
     assert row in report.summary([cache(one, other)])
+
+
+def test_the_readme_repeats_the_summary_of_the_report():
+    table = (ROOT / "benchmarks/tuning.md").read_text().partition("## Summary\n\n")[2].partition("\n\n")[0]
+    assert "| Replicas |" in table
+    assert table in (ROOT / "README.md").read_text()
