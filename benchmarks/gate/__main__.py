@@ -13,6 +13,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
+from agentscaler import __version__
 from benchmarks.gate import cases, overhead, report, tokens
 from benchmarks.gate.pods import ROOT
 
@@ -36,7 +37,8 @@ def main() -> None:
         "cases": lambda directory: cases.measure_all(directory, args.baseline),
     }
     machine = f"{len(os.sched_getaffinity(0))} cores ({platform.machine()}) with Python {platform.python_version()}"
-    sections = [f"# Gate benchmark\n\n`make bench-gate` wrote this page on {machine}. A missed target is bold.\n"]
+    origin = f"`make bench-gate` wrote this page for version {__version__}, on {machine}."
+    sections = [f"# Gate benchmark\n\n{origin} A missed target is bold.\n"]
     rows: list[dict[str, object]] = []
     for part in args.part or PARTS:
         with tempfile.TemporaryDirectory(prefix="agentscaler-gate-") as scratch:

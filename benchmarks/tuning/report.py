@@ -18,7 +18,7 @@ def page(parts: Sequence[Part], seeds: int) -> str:
 `python -m benchmarks.tuning` wrote this page with version {__version__}. All results are simulated. Caches and breakers
 ran on {seeds} seeds. The [manual](../docs/benchmarks/tuning.md) describes the method and discusses the results.
 
-Lower figures are better. A tuned outcome is bold if the best fixed value beats it clearly in at least one figure.
+Lower figures are better. The best fixed value is bold if it beats tuning clearly in at least one figure.
 
 ## Summary
 """
@@ -58,7 +58,7 @@ def _cells(part: Part, cases: Sequence[Case]) -> tuple[str, str, str]:
     best = part.mean(case.fixed[part.best(case)] for case in cases)
     tuned = part.mean(case.tuned for case in cases)
     emphasis = "**" if part.is_worse(tuned, best) else ""
-    return _format(part, today), _format(part, best), f"{emphasis}{_format(part, tuned)}{emphasis}"
+    return _format(part, today), f"{emphasis}{_format(part, best)}{emphasis}", _format(part, tuned)
 
 
 def _format(part: Part, outcome: Outcome) -> str:

@@ -29,7 +29,7 @@ def test_a_later_measure_decides_only_the_ties_of_an_earlier_one():
 def test_the_summary_picks_the_best_value_for_each_load_and_marks_a_loss_of_tuning():
     one = Case("one", (0, 30), {"small": (0, 10), "large": (50, 0)})
     other = Case("other", (0, 30), {"small": (0, 90), "large": (0, 20)})
-    row = "| Cache | small: 0 % queue, 50 % miss | 0 % queue, 15 % miss | **0 % queue, 30 % miss** |"
+    row = "| Cache | small: 0 % queue, 50 % miss | **0 % queue, 15 % miss** | 0 % queue, 30 % miss |"
     assert row in report.summary([cache(one, other)])
 
 
