@@ -6,6 +6,7 @@ each access made most of the code that LLVM had to optimize.
 
 from __future__ import annotations
 
+from hashlib import sha256
 from typing import Any
 
 from numba import types
@@ -19,7 +20,10 @@ class _Pointer(types.Type):
 
     def __init__(self, target: Any) -> None:
         self.target = target
-        super().__init__(name=f"{target.instance_class.__name__}Pointer")
+        # This name becomes part of the symbols of all functions that take the pointer. If it did not depend on the
+        # types of the fields, cached code for one type of array could be linked to a caller that passes another.
+        digest = sha256(str(target).encode()).hexdigest()[:8]
+        super().__init__(name=f"{target.instance_class.__name__}Pointer{digest}")
 
     @property
     def key(self) -> Any:

@@ -214,7 +214,7 @@ def _start_ups(variant: Variant, rng: np.random.Generator) -> Floats:
     model = variant.model
     if variant.startup is StartUp.FIXED:
         given = variant.start_up_seconds
-        return np.full(STARTS, model.fixed_start_up_seconds if given is None else given)
+        return np.full(STARTS, model.fixed_start_up_seconds if given is None else given, dtype=np.float64)
     median = model.start_up_median_seconds if variant.start_up_seconds is None else variant.start_up_seconds
     sigma = log(model.start_up_p95_seconds / model.start_up_median_seconds) / Z95
     return median * np.exp(sigma * rng.standard_normal(STARTS))

@@ -7,9 +7,12 @@ import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 import numpy as np
 import pytest
+from numba import typeof
+from numba.core.itanium_mangler import mangle_type
 from numba.extending import is_jitted
 
 from agentscaler_cli.simulate import policies
@@ -30,6 +33,7 @@ from agentscaler_cli.simulate.engine.model import (
     Variant,
     Workers,
 )
+from agentscaler_cli.simulate.engine.state_pointer import _Pointer
 from agentscaler_cli.simulate.run import play, prepare
 from agentscaler_cli.simulate.traces.recording import Trace
 from tests.support.core import simulated
@@ -93,6 +97,14 @@ def test_the_interpreted_kernel_ends_in_the_state_of_the_compiled_one(variant: s
 
 
 @pytest.mark.full
+def test_functions_for_other_types_of_arrays_get_other_symbols() -> None:
+    class Arrays(NamedTuple):
+        values: np.ndarray
+
+    whole, fractional = (_Pointer(typeof(Arrays(np.zeros(1, kind)))) for kind in (np.int64, np.float64))
+    assert mangle_type(whole) != mangle_type(fractional)
+
+
 def test_a_small_simulation_uses_a_cached_kernel() -> None:
     world = simulated.world(simulated.workload([1.0], 1.0), 1)
     world.order(policies.Static(2).act(world.view(), 0.0))
