@@ -11,7 +11,8 @@ which it only gets slower. Before each decision, `learn_capacity` gives the new 
 
 The module `capacity` later combines that evidence into the runs that a pod is planned for.
 
-Invariant: open calls are no evidence about a pod while the provider or a shared bottleneck is known to distort them.
+Invariant: open calls and run times are no evidence about a pod while the provider is known to distort them. Nor are
+open calls during a shared bottleneck.
 
 Example: pods have 12 runs but only 6 open calls, which looks like a ceiling at 6. If more pods then complete no more
 runs, the runs wait for something that all pods share. The ceiling is dropped.

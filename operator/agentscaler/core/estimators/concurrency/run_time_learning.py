@@ -20,6 +20,7 @@ from __future__ import annotations
 from itertools import repeat
 from typing import NamedTuple
 
+from agentscaler.core.estimators import provider
 from agentscaler.core.estimators.concurrency import exploration_pause
 from agentscaler.core.estimators.concurrency.run_times import cohorts, curve, proof, proof_evidence
 from agentscaler.core.model.capacity import Capacity
@@ -46,12 +47,16 @@ def learn_from_cohort(ctx: DecisionContext, capacity: Capacity) -> Capacity:
 
 
 def _complete_cohort(ctx: DecisionContext, capacity: Capacity) -> Cohort | None:
-    """Return the gathered cohort if it is complete, has runs, and has none of an earlier version. Else return None."""
+    """Return the gathered cohort if it is complete, and its runs say something about the current pods. Else None."""
     cohort = ctx.state.cohort
     if cohort is None or not cohort.levels:
         return None
     may_have_runs_of_old_pods = cohort.start < capacity.mixed_until
     if may_have_runs_of_old_pods:
+        return None
+    # A failing or throttling provider does not slow all pods alike, because each pod has a breaker and retries of its
+    # own. A pod that still calls the provider is both fuller and slower than the others, which looks like a ceiling.
+    if provider.is_failing(ctx) or provider.is_throttled(ctx):
         return None
     return cohort if cohorts.is_complete(ctx, cohort) else None
 

@@ -165,3 +165,17 @@ def test_a_failed_query_changes_neither_the_curve_nor_the_horizon():
     report(loop, 0, 15)
     before = loop.state.capacity
     assert loop.ticks(5).state.capacity == before
+
+
+@pytest.mark.parametrize(
+    ("signals", "ceiling"),
+    [({}, 2), ({"upstream_429_rate": 0.8}, None), ({"upstream_5xx_rate": 0.8}, None)],
+    ids=["healthy provider", "rate limit", "outage"],
+)
+def test_slower_runs_in_fuller_pods_show_a_ceiling_only_while_the_provider_is_healthy(signals, ceiling):
+    loop = counting()
+    rng = random.Random(0)
+    for _ in range(20):
+        runs = replace(cohort(rng, (1, 2, 4, 6), pool=2), start=loop.now, end=loop.now + 15)
+        loop.tick(replace(observe(loop.now, **signals), cohort=runs, counts_cohorts=True), seconds=15)
+    assert loop.state.capacity.ceiling == ceiling
