@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from agentscaler_gate.defaults import AGENT_IPS_VARIABLE, PROXIES_VARIABLE
 
+_LOCALHOST: Final = ("127.0.0.1", "::1")
 _ADDRESS: Final = r"[\da-fA-F.:/*]+"
 _PROXIES_FLAG: Final = re.compile(rf"""--forwarded-allow-ips[= ]+["']?({_ADDRESS}(?:, ?{_ADDRESS})*)(?![^\s"';])""")
 """The flag of uvicorn and gunicorn with the same meaning as `PROXIES_VARIABLE`, if it lists addresses literally."""
@@ -24,6 +25,10 @@ def connection_variables(agent: Mapping[str, Any]) -> list[Body]:
     command_line = " ".join(map(str, (*(agent.get("command") or ()), *(agent.get("args") or ()))))
     if PROXIES_VARIABLE not in variables and (flag := _PROXIES_FLAG.search(command_line)):
         variables[PROXIES_VARIABLE] = {"name": PROXIES_VARIABLE, "value": flag[1]}
+    # Many servers believe the forwarded headers of localhost by default. A gate that connects from there would lend
+    # that trust to every client, so it applies the same default.
+    if variables[AGENT_IPS_VARIABLE].get("value") in _LOCALHOST:
+        variables.setdefault(PROXIES_VARIABLE, {"name": PROXIES_VARIABLE, "value": _LOCALHOST[0]})
     return [deepcopy(variables[name]) for name in (AGENT_IPS_VARIABLE, PROXIES_VARIABLE) if name in variables]
 
 
