@@ -96,7 +96,6 @@ def test_the_interpreted_kernel_ends_in_the_state_of_the_compiled_one(variant: s
         assert np.array_equal(actual, expected, equal_nan=True), name
 
 
-@pytest.mark.full
 def test_functions_for_other_types_of_arrays_get_other_symbols() -> None:
     class Arrays(NamedTuple):
         values: np.ndarray
@@ -105,6 +104,7 @@ def test_functions_for_other_types_of_arrays_get_other_symbols() -> None:
     assert mangle_type(whole) != mangle_type(fractional)
 
 
+@pytest.mark.full
 def test_a_small_simulation_uses_a_cached_kernel() -> None:
     world = simulated.world(simulated.workload([1.0], 1.0), 1)
     world.order(policies.Static(2).act(world.view(), 0.0))
