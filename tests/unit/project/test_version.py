@@ -16,7 +16,7 @@ from tests.support import ROOT
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 
-RELEASED = {"0.7.0": "f7297124a0064094"}
+RELEASED = {"0.8.0": "f7cc0a42ab48ac91"}
 """The last release and its `fingerprint`. Replace the entry with each release."""
 INTERFACE = (
     "crds/agentdeployments.agentscaler.dev.yaml",
