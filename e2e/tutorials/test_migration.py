@@ -62,7 +62,7 @@ class Other:
 
 OTHERS = (
     Other("job", "shapes:app", "job", "missing: visible work"),
-    Other("get-stream", "shapes:app", "get-stream", "get streams are not counted"),
+    Other("get-stream", "shapes:app", "get-stream", "if the agent streams or uses websockets, add spec.gate"),
     Other("no-metrics", "agent:app", "post", "missing: metrics"),
 )
 NAMES = (SUPPORT, *(each.name for each in OTHERS))
