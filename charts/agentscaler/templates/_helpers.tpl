@@ -19,6 +19,14 @@
 {{- kindIs "string" . | ternary . (toJson .) }}
 {{- end }}
 
+{{- /* Grafana Alloy rejects an endpoint whose interval is below its default timeout of 10 s. */}}
+{{- define "agentscaler.scrapeInterval" -}}
+interval: {{ quote . }}
+{{- if regexMatch "^0*([0-9]s|[0-9]{1,4}ms)$" . }}
+scrapeTimeout: {{ quote . }}
+{{- end }}
+{{- end }}
+
 {{- define "agentscaler.namespaces" -}}
 {{- $names := list }}
 {{- range .Values.namespaces }}

@@ -18,7 +18,7 @@ spec:
   {{ ternary "podMetricsEndpoints" "endpoints" (eq $kind "PodMonitor") }}:
     - port: http
       path: /metrics
-      interval: {{ $values.interval | quote }}
+      {{- include "agentscaler.scrapeInterval" $values.interval | nindent 6 }}
       honorLabels: true # keeps the namespace label of the per-object gauges
 {{- end }}
 {{- end }}
@@ -46,7 +46,7 @@ spec:
   podMetricsEndpoints:
     - port: agentscaler
       path: /metrics
-      interval: {{ .interval | quote }}
+      {{- include "agentscaler.scrapeInterval" .interval | nindent 6 }}
     {{- if and .loadInterval (ne .loadInterval .interval) }}
     {{- $load := list "agent_arrivals_total" "agent_inflight_requests" "agent_queue_depth" }}
       metricRelabelings:
@@ -54,7 +54,7 @@ spec:
     - port: agentscaler
       path: /metrics
       params: {"name[]": {{ toJson $load }}}
-      interval: {{ .loadInterval | quote }}
+      {{- include "agentscaler.scrapeInterval" .loadInterval | nindent 6 }}
       relabelings: # two targets with the same labels would write the same `up` series
         - {action: replace, sourceLabels: [job], targetLabel: job, replacement: "${1}-load"}
       metricRelabelings: # a gate of release 0.7.0 ignores the parameter

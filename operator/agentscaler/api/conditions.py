@@ -277,10 +277,10 @@ class Reason(StrEnum):
     they export instead. If the agent uses WebSockets, add `spec.gate`, because HTTP metrics do not show that work.
     Otherwise correct or remove the framework, correct the overrides, or add `spec.gate`."""
     NOT_SCRAPED = "NotScraped"
-    """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars. Set
+    """On `MetricsAvailable` and `Ready` (False). Prometheus is not scraping the gate sidecars, or not their load. Set
     `agents.podMonitor.enabled=true` in the Helm chart, or add a scrape job for them. For kube-prometheus-stack, also
     set `agents.podMonitor.labels.release` to its release name. If a job exists, check that its
-    selectors and relabel rules keep the namespace."""
+    selectors and relabel rules keep the namespace and the series `agent_inflight_requests`."""
     NO_GATE = "NoGate"
     """On `MetricsAvailable`, `Delivered` and `Ready` (False). `spec.gate` is set, but the adopted Deployment has no
     gate container. Pipe your manifests through `agentscaler inject`. If no tool manages the Deployment, apply the patch

@@ -20,7 +20,7 @@ from agentscaler.signals.arrival_reader import OnRate, read_arrivals
 from agentscaler.signals.client.errors import QueryError, UnknownServer
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.cohort_reader import CohortReader
-from agentscaler.signals.delays import IngestionDelays, too_late
+from agentscaler.signals.delays import IngestionDelays
 from agentscaler.signals.endpoint import PASS_TIMEOUTS, Endpoint, OfObject, Owned, instant
 from agentscaler.signals.evaluation import cross_checks, derived
 from agentscaler.signals.evaluation.cohorts import Counted
@@ -630,7 +630,7 @@ class Collector:
                 seen = continuity.without_gap(seen, request.required, pods_left=pods.listed <= pods.terminating)
             if found := counted.get(request.uid):
                 seen = replace(seen, cohort=found.cohort, counts_cohorts=found.counts_cohorts, calls=found.calls)
-            observations[request.uid] = too_late(seen) if self._delays[key.server].is_too_long(request) else seen
+            observations[request.uid] = self._delays[key.server].qualified(request, seen, key.delay_seconds)
         return observations
 
     def _note_leak(self, uid: str, seen: Observation) -> None:

@@ -3,6 +3,9 @@
 The queries of such an object are evaluated that much earlier. Otherwise its rates would be too low, and the runs of a
 cohort would arrive after their window has been read. Old samples alone are no delay, because scraping may have
 stopped. Samples are late if the missing ones then arrive with old timestamps.
+
+The sample times are those of the in-flight gauge. A gate's gauge has a quicker scrape job than its counters, so it is
+overdue sooner than the object's scrape interval suggests. Its own interval is therefore queried with the times.
 """
 
 from __future__ import annotations
@@ -44,17 +47,17 @@ TOO_LATE: Final = (
         "capacity. Check remote write and the clocks, or query the Prometheus that scrapes the pods."
     ),
 )
-_ROWS: Final = ("oldest", "newest")
+_TIMES: Final = ("oldest", "newest")
+_ROWS: Final = (*_TIMES, templates.LOAD_GAP)
 _NOTHING: Final = templates.Wanted((), (), (), ())
 
 
-def too_late(seen: Observation) -> Observation:
-    """Turn the signals into lower bounds, which remove no capacity. Their windows lack the newest samples."""
+def _as_lower_bounds(seen: Observation) -> Observation:
     signals = {
         name: replace(each, health=Health.PARTIAL) if each.health is Health.FRESH else each
         for name, each in seen.signals.items()
     }
-    return replace(seen, signals=signals, problems=(TOO_LATE, *seen.problems))
+    return replace(seen, signals=signals)
 
 
 @dataclass(slots=True)
@@ -66,6 +69,8 @@ class _Delay:
     """The time of the first scrape that was missing then."""
     newest: float = inf
     """The time of the newest sample that had arrived then."""
+    gap_seconds: float = inf
+    """The most time between two samples, if the samples themselves have shown it."""
     seen: tuple[tuple[int, float], ...] = ()
     """Recent delays, each with the time when it was last seen."""
 
@@ -77,7 +82,7 @@ class _Delay:
     def overdue_seconds(self) -> float:
         return self.measured_at - self.due_at
 
-    def add(self, now: float, oldest: float, newest: float, interval_seconds: int) -> None:
+    def add(self, now: float, oldest: float, newest: float, interval_seconds: float) -> None:
         seen = {seconds: at for seconds, at in self.seen if 0 <= now - at < RETENTION_SECONDS}
         # The last sample of a removed pod is overdue too, so only a sample that has just arrived is evidence.
         # It was already missing at the last measurement, or its successor is overdue too.
@@ -107,10 +112,24 @@ class IngestionDelays:
         known = self._objects.get(request.key)
         return min(known.seconds, MAX_DELAY_SECONDS) if known else 0
 
-    def is_too_long(self, request: SignalRequest) -> bool:
-        """Return whether an object's samples are later than its queries can follow."""
+    def qualified(self, request: SignalRequest, seen: Observation, delay_seconds: int) -> Observation:
+        """Turn the signals into lower bounds if their windows lack the newest samples of every pod.
+
+        That happens while a new or longer delay has not been measured yet, and if it is too long to follow. A lower
+        bound removes no capacity, and the return to the true rate does not look like a burst.
+
+        Args:
+            request: The object.
+            seen: Its observation.
+            delay_seconds: How much earlier its queries were evaluated.
+        """
         known = self._objects.get(request.key)
-        return known is not None and known.seconds > MAX_DELAY_SECONDS
+        if known is None:
+            return seen
+        if known.seconds > MAX_DELAY_SECONDS:
+            return replace(_as_lower_bounds(seen), problems=(TOO_LATE, *seen.problems))
+        missing_seconds = known.measured_at - delay_seconds - (known.newest + known.gap_seconds)
+        return _as_lower_bounds(seen) if missing_seconds > LAG_SECONDS else seen
 
     def is_complete(self, request: SignalRequest, delay_seconds: int) -> bool:
         """Return whether no sample is overdue for a query that is evaluated this much earlier."""
@@ -122,13 +141,16 @@ class IngestionDelays:
     ) -> None:
         """Take the sample times from rows that were evaluated at `now`, the time of the pass."""
         for request in requests:
-            its, interval = found.get(request.key, {}), self._interval_of(request)
-            oldest, newest = (its.get(row, inf) for row in _ROWS)
+            its = found.get(request.key, {})
+            gap_seconds = its.get(templates.LOAD_GAP, inf)
+            interval = min(self._interval_of(request), gap_seconds)
+            oldest, newest = (its.get(row, inf) for row in _TIMES)
             # A pod that is far behind the others has ended without a staleness marker.
             oldest = oldest if newest - oldest <= 2 * interval else newest
             if now - (oldest + interval) > LAG_SECONDS or request.key in self._objects:
                 known = self._objects.setdefault(request.key, _Delay())
                 known.add(now, oldest, newest, interval)
+                known.gap_seconds = gap_seconds
                 if not known.seen and known.overdue_seconds <= LAG_SECONDS:
                     del self._objects[request.key]
 

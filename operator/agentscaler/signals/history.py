@@ -131,7 +131,7 @@ class Past(History):
             own = self._plan.own[request.overrides]
             series = {name: points for name, points in series.items() if name not in own.sources}
             series |= self._samples.get((own.scope, key), {})
-        return tuple(self._observations(series))
+        return tuple(self._observations(series, may_derive=not request.gated))
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._requests)
@@ -139,7 +139,7 @@ class Past(History):
     def __len__(self) -> int:
         return len(self._requests)
 
-    def _observations(self, series: Mapping[SignalName, array[float]]) -> Iterator[Observation]:
+    def _observations(self, series: Mapping[SignalName, array[float]], *, may_derive: bool) -> Iterator[Observation]:
         in_flight, begun = series.get(SignalName.IN_FLIGHT), False
         rate_seconds = self._plan.rate_seconds
         for step in range(self._steps):
@@ -151,7 +151,7 @@ class Past(History):
                 for name, points in series.items()
                 if (fresh or CATALOGUE[name].metric == "memory") and isfinite(points[step]) and points[step] >= 0
             }
-            if SignalName.IN_FLIGHT not in values and (work := running_work(values)) is not None:
+            if may_derive and SignalName.IN_FLIGHT not in values and (work := running_work(values)) is not None:
                 values[SignalName.IN_FLIGHT] = work
             if begun := begun or bool(values):  # Gaps are included: the rates after a gap are too low.
                 yield Observation(at, values, rate_seconds=rate_seconds)

@@ -145,6 +145,19 @@ def test_optional_resources_can_be_enabled(helm: Helm) -> None:
     assert of(objects, "Service")["metadata"]["annotations"] == {"note": "z"}
 
 
+@pytest.mark.parametrize(
+    ("interval", "timeout"),
+    [("5s", "5s"), ("9999ms", "9999ms"), ("10s", None), ("10000ms", None), ("15s", None), ("1m", None)],
+)
+def test_no_scrape_timeout_exceeds_its_interval(helm4: Helm, interval: str, timeout: str | None) -> None:
+    monitor = {"enabled": True, "interval": interval}
+    values = {"agents": {"podMonitor": monitor | {"loadInterval": "2s"}}, "podMonitor": monitor}
+    objects = helm4.template(EVERYTHING | values)
+    (of_operator,) = of(objects, "PodMonitor")["spec"]["podMetricsEndpoints"]
+    others, load = of(objects, "PodMonitor", f"{RELEASE}-gates")["spec"]["podMetricsEndpoints"]
+    assert [each.get("scrapeTimeout") for each in (of_operator, others, load)] == [timeout, timeout, "2s"]
+
+
 def test_network_policy_allows_the_helm_test_pod(helm4: Helm) -> None:
     def admitted(given: Json) -> tuple[list[Json], Json]:
         objects = helm4.template({"networkPolicy": {"enabled": True, **given}})

@@ -31,6 +31,10 @@ WIDE: Final = 2.5
 SCRAPES_FAIL: Final = "scrapes of some pods have started to fail"
 TERMINATING: Final = "terminating pods can no longer be scraped"
 """Such pods may still have runs, so the signals are Partial and prevent scale-in. It is not reported as a problem."""
+LOAD_NOT_SCRAPED: Final = (
+    "Prometheus has the counters of the gates, but not their gauge agent_inflight_requests, so the load is unknown. "
+    "Check that the scrape job whose name ends in -load is running, and that no relabel rule drops that series."
+)
 
 _REASONS: Final[Mapping[Health, tuple[Reason, str]]] = {
     Health.STALE: (
@@ -98,6 +102,8 @@ class View:
     """Whether the operator has chosen the object's metrics."""
     split: Split | None = None
     """The latency histogram without its quick requests. None if it has none."""
+    has_gate: bool = False
+    """Whether the pods have the gate sidecar, which always exports its runs in flight."""
     _states: dict[str, tuple[Health | None, str, float | None]] = field(default_factory=dict)
 
     def state(self, source: str) -> tuple[Health | None, str, float | None]:
@@ -187,7 +193,7 @@ def observe(
     """Build the observation of one object, including every problem that makes a signal untrustworthy."""
     signals, problems = read(view, readings)
     by_signal = {reading.signal: reading for reading in readings}
-    derive(signals, by_signal)
+    problems += _derive_or_report_load(view, signals, by_signal)
     count_only_runs(signals, view.split)
     if view.refused is not None:
         problems.append((view.refused.reason.value, f"Prometheus server {server}: {view.refused}."))
@@ -233,6 +239,17 @@ def observe(
     problems += [*uncounted_requests(signals, evidence), *_duplicates(view, server)]
     distinct = tuple(dict.fromkeys((str(reason), text) for reason, text in problems))
     return Observation(view.now, signals, buckets, distinct, rate_seconds=rate_seconds)
+
+
+def _derive_or_report_load(
+    view: View, signals: dict[SignalName, Signal], readings: Mapping[SignalName, Reading]
+) -> list[tuple[str, str]]:
+    """Derive a missing load, or return a problem if it is that of gates. A derived load would omit their queues."""
+    is_missing = readings[SignalName.IN_FLIGHT].scope == 0 and signals[SignalName.IN_FLIGHT].health is Health.EMPTY
+    if view.has_gate and is_missing and "newest" in view.rows[0]:
+        return [(Reason.NOT_SCRAPED, LOAD_NOT_SCRAPED)]
+    derive(signals, readings)
+    return []
 
 
 def _duplicates(view: View, server: str) -> list[tuple[str, str]]:

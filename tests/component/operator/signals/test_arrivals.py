@@ -9,6 +9,7 @@ import pytest
 from agentscaler.catalog.metrics import gauge
 from agentscaler.core.model.observation import Health, Observation
 from agentscaler.core.model.observation import SignalName as S
+from agentscaler.signals.evaluation.health import LOAD_NOT_SCRAPED
 from agentscaler.signals.query.request import Override
 from harness.prometheus import backfilled
 from tests.support.signals.stage import NOW, PAST_SECONDS, StagedSeries, collector, pod_name, request
@@ -28,14 +29,19 @@ def with_burst(usual: float, burst: float, seconds: float = BURST_SECONDS) -> Ca
     return lambda offset: usual * offset + (burst - usual) * max(offset - PAST_SECONDS + seconds, 0.0)
 
 
-def add_split_scrapes(stage: StagedSeries, workload: str, other_seconds: int) -> None:
-    """Add a gate whose load has a quicker job of its own, as with the chart's PodMonitor."""
+def add_counters(stage: StagedSeries, workload: str, other_seconds: int) -> None:
+    """Add what the first job of the chart's PodMonitor stores of a gate."""
     stage.step_seconds = other_seconds
     at = labels(workload)
     stage.gauge("up", 1, at)
     stage.counter("agent_requests_total", 1, {**at, "status": "success"})
     stage.histogram("agent_request_duration_seconds", 1, {30.0: 1.0}, 12, {**at, "status": "success"})
     stage.counter("agent_run_seconds_total", 7, at)
+
+
+def add_split_scrapes(stage: StagedSeries, workload: str, other_seconds: int) -> None:
+    """Add a gate whose load has a quicker job of its own, as with the chart's PodMonitor."""
+    add_counters(stage, workload, other_seconds)
     stage.step_seconds = 5
     at = labels(workload, job="agents-load")
     stage.gauge("up", 1, at)
@@ -57,6 +63,7 @@ def add_long_queue(stage: StagedSeries) -> None:
 @pytest.fixture(scope="module")
 def url() -> Iterator[str]:
     stage = StagedSeries()
+    add_counters(stage, "halved", 15)
     add_split_scrapes(stage, "split", 15)
     add_split_scrapes(stage, "rare", 60)
     add_long_queue(stage)
@@ -73,7 +80,7 @@ def url() -> Iterator[str]:
 
 async def observe(url: str, workload: str, **fields: object) -> Observation:
     signals = collector(url, scrape_interval_seconds=None)
-    asked = request(workload, gated=True, required=frozenset({S.IN_FLIGHT}), **fields)
+    asked = request(workload, **{"gated": True, "required": frozenset({S.IN_FLIGHT}), **fields})
     observation = (await signals.collect([asked], NOW))[asked.uid]
     await signals.close()
     return observation
@@ -87,6 +94,25 @@ async def test_the_load_can_have_a_quicker_job_than_the_other_series(url: str, w
     assert {name: seen.value(name) for name in expected} == pytest.approx(expected)
     assert 1 < seen.value(S.ARRIVAL_RATE_60) < 2
     assert not seen.problems
+
+
+async def test_a_gate_whose_load_is_not_scraped_is_reported_and_its_load_is_not_derived(url: str) -> None:
+    seen = await observe(url, "halved")
+    assert seen.problems[0] == ("NotScraped", LOAD_NOT_SCRAPED)
+    assert seen.signal(S.IN_FLIGHT).health is Health.EMPTY
+    signals = collector(url)
+    past = await signals.history([request("halved", gated=True)], NOW)
+    await signals.close()
+    assert {each.value(S.IN_FLIGHT) for each in past["agents/halved"]} == {None}
+
+
+async def test_the_same_series_without_a_gate_give_a_derived_load(url: str) -> None:
+    seen = await observe(url, "halved", gated=False)
+    assert (seen.value(S.IN_FLIGHT), seen.problems) == (pytest.approx(7), ())
+
+
+async def test_a_gate_without_any_series_is_not_said_to_lack_only_its_load(url: str) -> None:
+    assert LOAD_NOT_SCRAPED not in dict((await observe(url, "absent")).problems).values()
 
 
 async def test_the_recent_rate_needs_only_the_last_two_scrapes(url: str) -> None:

@@ -36,8 +36,16 @@ SERVICES: Final[dict[str, tuple[int, Callable[[float], float]]]] = {
     "overdue": (5, lambda at: at + 90),
     "hopeless": (5, lambda at: at + 120),
     "stopped": (5, lambda at: at if at <= 0 else inf),
+    "split-prompt": (5, lambda at: at + 4),
+    "split-slight": (5, lambda at: at + 10),
+    "split-single": (1, lambda at: at + 15),
+    "split-minute": (5, lambda at: at + 60),
+    "split-slowing": (5, lambda at: at + (40 if at > 15 else 0)),
 }
 """The pods of each service, and when a sample arrives, in seconds since the first pass. A pod ends a run per second."""
+SPLIT: Final = [name for name in SERVICES if name.startswith("split")]
+"""The services whose load has a quicker job of its own, as with the chart's PodMonitor."""
+LOAD_INTERVAL: Final = 5
 OVERRIDES: Final = {
     "mapped": (
         Override("in_flight", gauge("own_inflight_requests")),
@@ -55,17 +63,22 @@ class Seen:
 def samples(name: str) -> list[tuple[float, str]]:
     """Return the samples of a service, each with the time of its arrival."""
     (pods, arrival), stage = SERVICES[name], StagedSeries()
-    stage.step_seconds = INTERVAL
     for number in range(pods):
+        stage.step_seconds = INTERVAL
         pod, first = pod_name(name, number=number), 600 - 3 * number
         labels = {"namespace": "agents", "pod": pod, "job": "agents", "instance": pod}
         stage.gauge("up", 1, labels, first=first)
-        stage.gauge("agent_inflight_requests", 6, labels, first=first)
-        stage.gauge("agent_queue_depth", 0, labels, first=first)
         stage.counter("agent_requests_total", 1, labels | {"status": "success"}, first=first)
         stage.counter("agent_cohort_log_speed_squares_total", 4, labels, first=first)
         for metric, rate in (("cohort_runs", 1), ("cohort_log_speed", 2), ("open_run_seconds", 6)):
             stage.counter(f"agent_{metric}_total", rate, labels | {"concurrency": "6"}, first=first)
+        if name in SPLIT:
+            stage.step_seconds = LOAD_INTERVAL
+            labels["job"] = "agents-load"
+            stage.gauge("up", 1, labels, first=first)
+            stage.counter("agent_arrivals_total", 1, labels, first=first)
+        stage.gauge("agent_inflight_requests", 6, labels, first=first)
+        stage.gauge("agent_queue_depth", 0, labels, first=first)
     text = stage.text.replace("agent_", "own_") if name == "mapped" else stage.text
     return [(arrival(float(line.split()[-1]) - START), line) for line in text.splitlines()[:-1]]
 
@@ -97,7 +110,7 @@ def seen() -> dict[str, Seen]:
         return asyncio.run(watch(prometheus))
 
 
-@pytest.mark.parametrize("name", ["prompt", "slight", "late", "minute", "single", "slowing", "recovering"])
+@pytest.mark.parametrize("name", ["prompt", "slight", "late", "minute", "single", "slowing", "recovering", *SPLIT])
 def test_every_run_counts_once(seen: dict[str, Seen], name: str) -> None:
     pods, passes = SERVICES[name][0], seen[name].passes
     cohorts = [each.cohort for each in passes if each.cohort]
@@ -109,7 +122,7 @@ def test_every_run_counts_once(seen: dict[str, Seen], name: str) -> None:
     assert sum(level.run_seconds for each in passes for level in each.calls) == 6 * runs
 
 
-@pytest.mark.parametrize("name", ["late", "minute", "single", "mapped"])
+@pytest.mark.parametrize("name", ["late", "minute", "single", "mapped", "split-slight", "split-single", "split-minute"])
 def test_load_is_exact_from_the_third_pass(seen: dict[str, Seen], name: str) -> None:
     pods = SERVICES[name][0]
     for each in seen[name].passes[2:]:
@@ -118,7 +131,21 @@ def test_load_is_exact_from_the_third_pass(seen: dict[str, Seen], name: str) -> 
     assert list(seen[name].runs_by_pod.values()) == [6] * pods, "a scale-in needs these"
 
 
-@pytest.mark.parametrize("name", ["prompt", "recovering"])
+@pytest.mark.parametrize("name", SPLIT)
+def test_arrivals_are_trusted_only_if_their_window_is_complete(seen: dict[str, Seen], name: str) -> None:
+    rates = [each.value(SignalName.ARRIVAL_RATE_60) for each in seen[name].passes]
+    true_rate = SERVICES[name][0]
+    assert rates[-3:] == pytest.approx([true_rate] * 3, rel=0.1)
+    # Until it is measured, a delay of two scrapes cannot be told from a sample that is about to be stored.
+    assert min(rate for rate in rates if rate is not None) > 0.8 * true_rate
+
+
+@pytest.mark.parametrize("name", ["prompt", "split-prompt"])
+def test_samples_that_are_on_time_are_trusted_from_the_first_pass(seen: dict[str, Seen], name: str) -> None:
+    assert {each.value(SignalName.IN_FLIGHT) for each in seen[name].passes} == {6 * SERVICES[name][0]}
+
+
+@pytest.mark.parametrize("name", ["prompt", "split-prompt", "recovering"])
 def test_delay_of_other_services_or_of_the_past_does_not_apply(seen: dict[str, Seen], name: str) -> None:
     cohort = seen[name].passes[-1].cohort
     assert cohort is not None
