@@ -9,7 +9,8 @@ from typing import Any
 
 import yaml
 
-from agentscaler.sidecar.shutdown import GATE_GRACE_SECONDS, GRACE_FIELD
+from agentscaler.api.grace import GATE_GRACE_SECONDS
+from agentscaler.sidecar.shutdown import GRACE_FIELD
 from benchmarks.live.arms import KEDA_RETRIES, Arm, Scaler
 from benchmarks.live.plan import Plan
 from harness.kind.cluster import PROMETHEUS_URL

@@ -135,6 +135,7 @@ class Pod:
             agent_inflight_requests=running,
             agent_queue_depth=waiting,
             agent_oldest_run_seconds=SERVICE_SECONDS * noise() if share else 0.0,
+            agent_longest_run_seconds=2 * SERVICE_SECONDS if share else 0.0,
             agent_idle_seconds=now - self._used_at,
             agent_worker_limit=service.workers,
             agent_tuning_applied_generation=service.generation,

@@ -386,8 +386,8 @@ spec:
                     minimum: 1
                     type: integer
                     description: 'Maximum duration of a run after it has left the queue. The gate then frees the worker, and
-                      the client gets status 504 or a broken response. It does not apply to WebSockets. Effective default:
-                      no limit.'
+                      the client gets status 504 or a broken response. It does not apply to WebSockets. The default grace
+                      period of the pods covers this time. Effective default: no limit.'
                   shareQueue:
                     type: boolean
                     description: 'If true, busy pods pass runs to pods with a free worker. Set it only if any pod can serve

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from copy import deepcopy
 from typing import Any, Final
 
+from agentscaler.api.grace import KUBERNETES_GRACE_SECONDS
 from agentscaler.files.manifest_objects import at, helm_release, name_of
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
 from agentscaler.kube.manifests.template_identity import drain_facts_of
@@ -18,7 +19,7 @@ from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps
 from agentscaler.sidecar.no_limit import set_first_limit
 from agentscaler.sidecar.peers import add_routing
 from agentscaler.sidecar.running import args_of, container_fields, difference, image_of, sidecar_of, wanted_args
-from agentscaler.sidecar.shutdown import GRACE_FIELD, KUBERNETES_GRACE_SECONDS
+from agentscaler.sidecar.shutdown import GRACE_FIELD
 from agentscaler_cli.inject.port_name import PORT_NAME
 from agentscaler_cli.inject.ports import pod_ports, tcp_ports
 
@@ -68,7 +69,8 @@ def patched_pod(record: AgentDeploymentRecord, deployment: Body, image: str, con
         raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
     if pod.get(GRACE_FIELD) == KUBERNETES_GRACE_SECONDS:  # The API server writes this into a template without one.
         del pod[GRACE_FIELD]
-    equip(pod, agent, record, image, config_maps, wait_is_outage=workload.wait_is_outage)
+    drain = drain_facts_of(record, wait_is_outage=workload.wait_is_outage)
+    equip(pod, agent, record, image, config_maps, drain=drain)
     set_first_limit(pod, record.spec)
     for each in tcp_ports(agent):
         if each["containerPort"] == LISTEN_PORT:

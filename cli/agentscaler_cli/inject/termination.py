@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from agentscaler.api.grace import KUBERNETES_GRACE_SECONDS
 from agentscaler.files.manifest_objects import Body, at, title
 from agentscaler.sidecar.running import args_of
 from agentscaler.sidecar.shutdown import (
     GRACE_FIELD,
-    KUBERNETES_GRACE_SECONDS,
     OWN_HOOK_WARNING,
     agent_has_own_hook,
     drain_facts,

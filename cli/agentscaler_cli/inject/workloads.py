@@ -23,7 +23,7 @@ from agentscaler.files.manifest_objects import (
     title,
 )
 from agentscaler.kube.manifests.owned_objects import SETTINGS_VOLUME, WORKERS_KEY, equip, settings_name
-from agentscaler.kube.manifests.template_identity import drain_facts_of, stated_job_seconds
+from agentscaler.kube.manifests.template_identity import drain_facts_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
 from agentscaler.policy.choices import workers_variable
 from agentscaler.policy.mapping import may_recognize, own_overrides
@@ -236,11 +236,12 @@ def _equip(
     assert record.spec is not None
     pod, agent, gate = owner["spec"]["template"]["spec"], _agent(owner, record), record.spec.gate
     _pass_worker_count(owner, agent, record)
+    drain = drain_facts_of(record, wait_is_outage=wait_is_outage)
     if gate is None and not _has_agent_settings(record):
-        add_grace_period(pod, None, stated_job_seconds(record))
+        add_grace_period(pod, None, drain.job_seconds)
         return
     if gate is None:
-        equip(pod, agent, record, "")
+        equip(pod, agent, record, "", drain=drain)
         yield (
             f"AgentDeployment {record.name} has no spec.gate, so {title(owner)} gets its settings but no gate. That "
             "replaces the pods once. If the agent reads no settings, set workers, cache and circuitBreaker in "
@@ -261,7 +262,7 @@ def _equip(
     beside = (each for each in objects if each["kind"] == "ConfigMap" and same_namespace(each, owner))
     record = replace(record, spec=record.spec.model_copy(update={"gate": gate}))
     config_maps = {name_of(each): each.get("data") or {} for each in beside}
-    equip(pod, agent, record, image or DEFAULT_IMAGE, config_maps, wait_is_outage=wait_is_outage)
+    equip(pod, agent, record, image or DEFAULT_IMAGE, config_maps, drain=drain)
     set_first_limit(pod, record.spec)
     if not record.spec_raw:
         yield (

@@ -12,7 +12,7 @@ from agentscaler.frameworks.signature import likely_framework, metric_names
 from agentscaler.policy.choices import DEFAULT_FRAMEWORK
 from agentscaler_cli.adopt.notes import Note
 from agentscaler_cli.inject.suitability import volume_warnings
-from agentscaler_cli.inputs import gate, gauges, queues, scraping
+from agentscaler_cli.inputs import gate, gauges, grace, queues, scraping
 from agentscaler_cli.inputs.advice import DEMAND, Advice, as_patch, found, with_pods
 from agentscaler_cli.inputs.subject import Subject
 
@@ -49,7 +49,8 @@ def choose(subject: Subject) -> Advice:
             or gauges.of_autoscaler(subject)
             or gate.for_requests(subject)
         )
-    advice = replace(advice, notes=(*advice.notes, *map(Note, volume_warnings(subject.workload, subject.claims))))
+    warnings = (*map(Note, volume_warnings(subject.workload, subject.claims)), *grace.notes(subject))
+    advice = replace(advice, notes=(*advice.notes, *warnings))
     if DEMAND in advice.fields:  # A queue needs no metrics of the pods.
         return advice
     unused_gauges = () if advice.carried else gauges.as_comments(subject)

@@ -330,6 +330,9 @@ class Reason(StrEnum):
     JOBS_OUTLAST_GRACE_PERIOD = "JobsOutlastGracePeriod"
     """On `GracePeriodTooShort` (True). Kubernetes would kill a terminating pod before its jobs end. Raise
     `terminationGracePeriodSeconds` above the longest job, plus the time of a `preStop` hook."""
+    RUNS_OUTLAST_GRACE_PERIOD = "RunsOutlastGracePeriod"
+    """On `GracePeriodTooShort` (True). A successful run behind the gate took longer than the grace period, so a
+    rollout or an eviction would abort such runs. Set `terminationGracePeriodSeconds` to the value in the message."""
     JOBS_FIT_GRACE_PERIOD = "JobsFitGracePeriod"
     """On `GracePeriodTooShort` (False). The grace period covers `spec.jobs.maxDurationSeconds`."""
     JOB_DURATION_UNKNOWN = "JobDurationUnknown"

@@ -208,7 +208,8 @@ class Gate(Model):
     arrival."""
     run_timeout_seconds: _Timeout | None = None
     """Maximum duration of a run after it has left the queue. The gate then frees the worker, and the client gets status
-    504 or a broken response. It does not apply to WebSockets. Effective default: no limit."""
+    504 or a broken response. It does not apply to WebSockets. The default grace period of the pods covers this time.
+    Effective default: no limit."""
     share_queue: bool | None = None
     """If true, busy pods pass runs to pods with a free worker. Set it only if any pod can serve any run. Sessions and
     polls for jobs reach their pod without it. The pods must be able to reach each other on the gate's port. Effective

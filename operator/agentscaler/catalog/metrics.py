@@ -82,6 +82,7 @@ OF_GATES: Final = OF_PEERS | {
     "outside_calls",
     "background_work",
     "oldest_run",
+    "longest_run",
     "draining",
     "background_runs",
     "routing_peers",
@@ -155,6 +156,7 @@ class Metrics:
     """Without it, they are the `requests` with status 202 in the label that selects the `failed_requests`."""
     background_work: Metric | None = None
     oldest_run: Metric | None = None
+    longest_run: Metric | None = None
     draining: Metric | None = None
     background_runs: Metric | None = None
     ready_peers: Metric | None = None

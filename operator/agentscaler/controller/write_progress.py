@@ -84,6 +84,10 @@ class TemplateProgress:
     """When an outside change of the pod template was last checked and the operator's fields were restored."""
     gate_update_due_at: float = 0.0
     """The earliest time of the next attempt to update the gate to the operator's image."""
+    exiting_revision: str = ""
+    """See `observe.pod_exits`. Each decision copies it to the controller state, which outlasts a restart."""
+    terminating_pods: tuple[PodFacts, ...] = ()
+    """The pods of the last pass whose end can change `exiting_revision`."""
     _hashed: tuple[object, object, str] = (None, None, "")
 
     def wanted_template_hash(

@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from agentscaler.api.agent import MESH_PROXIES
 from agentscaler.api.gate import Gate
+from agentscaler.api.grace import GATE_GRACE_SECONDS, KUBERNETES_GRACE_SECONDS, period_for_stated
 from agentscaler.sidecar.args import ADMIN_PORT
 from agentscaler.sidecar.running import args_of, sidecar_of
 from agentscaler.sidecar.sleep_hook import sleep_seconds
@@ -30,10 +31,6 @@ from agentscaler_gate.defaults import (
 )
 
 GRACE_FIELD: Final = "terminationGracePeriodSeconds"
-KUBERNETES_GRACE_SECONDS: Final = 30
-"""The grace period that Kubernetes gives a pod without one."""
-GATE_GRACE_SECONDS: Final = 600
-"""The default grace period of a pod with a gate. The Cluster Autoscaler grants no more by default."""
 MAX_WAITING_CONTAINERS: Final = 8
 """The gate lets this many requests of one address wait. It refuses the next one, which could be the agent's hook."""
 OWN_HOOK_WARNING: Final = (
@@ -56,6 +53,8 @@ class DrainFacts(NamedTuple):
     """Whether the object has `spec.jobs`."""
     wait_is_outage: bool = False
     """Whether the workload starts a pod's successor only after the pod has terminated, and no other pod serves."""
+    grace_for_runs: int | None = None
+    """See `add_grace_period`."""
 
 
 NO_DRAIN_FACTS: Final = DrainFacts()
@@ -83,19 +82,20 @@ def with_grace_period(pod: Mapping[str, Any], gate: Gate | None, job_seconds: in
     return copied
 
 
-def add_grace_period(pod: Body, gate: Gate | None, job_seconds: int | None) -> None:
+def add_grace_period(pod: Body, gate: Gate | None, job_seconds: int | None, grace_for_runs: int | None = None) -> None:
     """Give a pod spec the default grace period, in place, unless it has one or nothing suggests one.
 
     Args:
         pod: `spec` of the pod template.
         gate: `spec.gate`.
         job_seconds: `spec.jobs.maxDurationSeconds`.
+        grace_for_runs: The seconds that the gate's runs need. By default, they follow from `runTimeoutSeconds`.
     """
-    # After its last job, an agent keeps the time that Kubernetes allows for any shutdown.
-    seconds = job_seconds + KUBERNETES_GRACE_SECONDS if job_seconds else 0
+    seconds = period_for_stated(job_seconds)
     if gate is not None:
+        for_runs = period_for_stated(gate.run_timeout_seconds) if grace_for_runs is None else grace_for_runs
         # Short jobs say nothing about the other runs. And a run can still arrive at the end of `drainSeconds`.
-        seconds = max(seconds, GATE_GRACE_SECONDS) + (gate.drain_seconds or 0)
+        seconds = max(seconds, for_runs, GATE_GRACE_SECONDS) + (gate.drain_seconds or 0)
     if seconds and pod.get(GRACE_FIELD) is None:
         pod[GRACE_FIELD] = seconds
 

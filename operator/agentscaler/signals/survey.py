@@ -9,16 +9,22 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import Final
 
-from agentscaler.catalog.metrics import gauge
-from agentscaler.frameworks.recognition import has_contract, recognize
+from agentscaler.catalog.inventory import Inventory
+from agentscaler.catalog.metrics import Metric, gauge
+from agentscaler.catalog.signals import CONTRACT
+from agentscaler.frameworks.recognition import Recognition, has_contract, recognize
+from agentscaler.frameworks.registry import PRESETS
+from agentscaler.frameworks.signature import likely_framework
+from agentscaler.policy.choices import DEFAULT_FRAMEWORK
 from agentscaler.signals.client.errors import QueryError
 from agentscaler.signals.endpoint import Endpoint, OfObject, instant
 from agentscaler.signals.evaluation.rows import MALFORMED
 from agentscaler.signals.inventory_reader import InventoryReader
 from agentscaler.signals.query.inventory import MAX_LABEL_SETS
 from agentscaler.signals.query.promql import POD_SUFFIX, SIGNAL, Dialect, one_of, tagged, union
-from agentscaler.signals.query.request import SignalRequest, listed_pods
+from agentscaler.signals.query.request import SignalRequest, listed_pods, metric_of
 from agentscaler.signals.query.scrapes import UP
+from agentscaler.signals.run_length import RunLength, longest_run
 
 _REDIS: Final = ("redis_key_size", "redis_keys_count")
 _RABBITMQ: Final = ("rabbitmq_queue_messages_ready", "rabbitmq_detailed_queue_messages_ready")
@@ -56,6 +62,7 @@ class Survey:
     rabbitmq_queues: frozenset[tuple[str, str]] = frozenset()
     """The vhost and the queue."""
     has_n8n_queue: bool = False
+    longest_run: RunLength | None = None
 
 
 async def survey(endpoint: Endpoint, request: SignalRequest, at: float) -> Survey:
@@ -82,6 +89,7 @@ async def survey(endpoint: Endpoint, request: SignalRequest, at: float) -> Surve
     if best is not None:
         warnings = tuple(text for _, text in best.warnings)
         exporter = RecognizedExporter(best.exporter.name, best.has_runs, best.is_fallback, warnings)
+    durations = _durations(inventory, best, names or frozenset())
     return Survey(
         scraped_pods=_count(rows["scraped"]),
         answering_pods=_count(rows["answering"]),
@@ -91,7 +99,19 @@ async def survey(endpoint: Endpoint, request: SignalRequest, at: float) -> Surve
         redis_keys=frozenset((x.get("db", "").removeprefix("db"), x.get("key", "")) for x, _ in rows["redis"]),
         rabbitmq_queues=frozenset((x.get("vhost", ""), x["queue"]) for x, _ in rows["rabbitmq"] if "queue" in x),
         has_n8n_queue=bool(rows["n8n"]),
+        longest_run=await longest_run(endpoint, request, durations, at) if durations is not None else None,
     )
+
+
+def _durations(inventory: Inventory, best: Recognition | None, names: frozenset[str]) -> Metric | None:
+    """Return the histogram of the pods' runs, and if possible that of the successful ones. A failed run may hang."""
+    if has_contract(inventory):
+        return CONTRACT.successful_duration
+    framework = likely_framework(DEFAULT_FRAMEWORK, names)
+    if framework and (best is None or best.is_fallback):
+        metrics = PRESETS[framework].metrics
+        return metrics.successful_duration or metrics.duration
+    return metric_of("latency", best.inputs["latency"]) if best is not None else None
 
 
 _Results = list[tuple[dict[str, str], float]]

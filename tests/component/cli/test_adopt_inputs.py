@@ -154,3 +154,14 @@ async def test_settings_file_names_the_server_and_a_failing_one_prints_no_manife
     failed = await asyncio.to_thread(invoke, stage.cluster, "adopt", wanted, down)
     assert (failed.exit_code, failed.stdout) == (1, "")
     assert "check --prometheus or --config" in failed.stderr
+
+
+async def test_adopt_recommends_a_grace_period_only_if_the_runs_call_for_one(stage: AdoptionStage) -> None:
+    await serve(stage, BY_NAME["onyx-api"])
+    path = f"/apis/apps/v1/namespaces/{stage.namespace}/deployments/onyx-api"
+    assert "terminationGracePeriodSeconds" not in (await adopt(stage, "onyx-api")).stdout
+    stage.merge(path, {"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 1}}}})
+    await stage.wait_for_cluster()
+    stage.scrape(4)
+    notes = " ".join((await adopt(stage, "onyx-api")).stderr.split())
+    assert "set terminationGracePeriodSeconds in the pod template to 60 or more." in notes

@@ -11,6 +11,7 @@ import pytest
 from agentscaler.controller.sleep import gate_client
 from agentscaler_gate.defaults import GRACE_VARIABLE, JOB_VARIABLE
 from agentscaler_gate.grace_messages import GRACE_HEADER, GRACE_PATH, OFFER_SECONDS
+from agentscaler_gate.work.longest_run import SHOWN_SECONDS
 from tests.support.gate.release_stage import AUDIO, RESULT, Service, Setup, ask
 from tests.support.gate.stage import metrics
 
@@ -84,3 +85,21 @@ async def test_no_request_shortens_the_period_of_a_drain(service, offer):
         async with service.client.get(service.gate.admin_url + GRACE_PATH, headers={GRACE_HEADER: text}) as response:
             assert (await response.json())["graceSeconds"] == GRANTED_SECONDS
     assert (await metrics(service.client, service.gate))["agent_draining"] == 1
+
+
+async def test_gate_exports_its_longest_successful_run_or_call_for_an_hour(service):
+    async def longest():
+        return (await metrics(service.client, service.gate))["agent_longest_run_seconds"]
+
+    await service.gets_result("/status", {"seconds": 40, "status": 200})
+    await service.gets_result("/status", {"seconds": 5, "status": 200})
+    await service.gets_result("/status", {"seconds": 90, "status": 500})
+    assert await longest() == pytest.approx(40, abs=1)
+
+    socket = await service.socket()
+    assert await take_turns(socket, 60)
+    await socket.close()
+    await asyncio.sleep(1)
+    assert await longest() >= 60
+    await asyncio.sleep(SHOWN_SECONDS)
+    assert await longest() == 0

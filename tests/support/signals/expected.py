@@ -59,6 +59,7 @@ EXPECTED = {
     SignalName.SESSIONS: 2.0,
     SignalName.SESSION_RATE: 1.5,
     SignalName.IDLE_TIME: 40.0,
+    SignalName.LONGEST_RUN: 900.0,
     SignalName.ACCEPTED_CONCURRENCY: 10.0,
     SignalName.PROBE_RATE: 0.25,
     SignalName.SLOW_PROBE_RATE: 0.125,

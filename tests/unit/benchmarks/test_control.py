@@ -10,7 +10,7 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from agentscaler.sidecar.shutdown import GATE_GRACE_SECONDS
+from agentscaler.api.grace import GATE_GRACE_SECONDS
 from agentscaler_cli.common.manifest import policy_of
 from agentscaler_cli.simulate.engine.model import Routing, ServiceModel, Variant, Workers
 from agentscaler_cli.simulate.policies import Static, make

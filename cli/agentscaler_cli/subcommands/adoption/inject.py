@@ -10,8 +10,8 @@ from typing import Annotated, Any
 import typer
 
 from agentscaler.api.crd import KIND
+from agentscaler.api.grace import GATE_GRACE_SECONDS
 from agentscaler.files.text_files import MARK, read_text
-from agentscaler.sidecar.shutdown import GATE_GRACE_SECONDS
 from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.common.common_options import fail
 from agentscaler_cli.common.manifest import read_objects
@@ -57,7 +57,8 @@ def inject(
         typer.Option(
             min=1,
             help="terminationGracePeriodSeconds of the pods. Default: the value in the manifest, or else "
-            f"spec.jobs.maxDurationSeconds plus 30, and at least {GATE_GRACE_SECONDS} for a pod with a gate.",
+            "the longer of spec.jobs.maxDurationSeconds and spec.gate.runTimeoutSeconds plus 30, and at least "
+            f"{GATE_GRACE_SECONDS} for a pod with a gate.",
         ),
     ] = None,
     unnamed_port: Annotated[

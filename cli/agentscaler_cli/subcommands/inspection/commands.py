@@ -28,6 +28,7 @@ from agentscaler_cli.common.formatting import console, only_status
 from agentscaler_cli.common.operator_records import Found, overviews, records
 from agentscaler_cli.common.trial_recording import recording_warning
 from agentscaler_cli.subcommands.inspection.explain import explained, from_record, from_status
+from agentscaler_cli.subcommands.inspection.grace_period import grace_lines
 from agentscaler_cli.subcommands.inspection.metrics import as_overrides, metric_lines
 from agentscaler_cli.subcommands.inspection.missing_input import input_lines
 from agentscaler_cli.subcommands.inspection.objectives import objective_rows, objective_table
@@ -106,6 +107,7 @@ def status(
         print(json.dumps([row(each) | more for each in objects], indent=2))
     elif found is not None:
         print_size(size, "cannot reach the operator" if found.may_be_down else found.problem)
+        _print_lines(grace_lines(found.newest))
         _print_lines(advice)
         _warn_if_down(found)
 

@@ -48,12 +48,14 @@ class Metrics:
         registry: The registry that contains the metrics.
         cohorts: The source of the cohort counters.
         open_calls: The source of the counters of open calls. Only their series do not exist from the start.
+        on_success: Called with the seconds of each successful run, without its wait in the queue.
     """
 
     def __init__(self, registry: CollectorRegistry | None = None, *, of_process: bool = True) -> None:
         self._shared = shared_directory()
         if self._shared is not None:
             self._shared.mkdir(parents=True, exist_ok=True)
+        self.on_success: Callable[[float], None] = lambda _: None
         self._serves = False
         self._cpu_seconds_reported = time.process_time()
         self._followed: dict[Gauge, Callable[[], float]] = {}
@@ -132,7 +134,10 @@ class Metrics:
 
     def count_run(self, status: str, seconds: float, waited_seconds: float = 0.0) -> None:
         """Record a completed run, whose status is `success` or `error`. `seconds` includes its wait in the queue."""
-        self.run_seconds.inc(max(seconds - waited_seconds, 0.0))
+        run_seconds = max(seconds - waited_seconds, 0.0)
+        self.run_seconds.inc(run_seconds)
+        if status == "success":
+            self.on_success(run_seconds)
         requests, duration = self._runs[status]
         requests.inc()
         duration.observe(seconds)

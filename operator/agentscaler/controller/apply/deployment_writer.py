@@ -16,6 +16,7 @@ from functools import partial
 
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.apply.gate_updates import GateUpdates
+from agentscaler.controller.apply.template_grace import grace_for_runs
 from agentscaler.controller.status.facts import Delivered, Inputs
 from agentscaler.controller.write_progress import NAME_RETRY_SECONDS, TemplateProgress
 from agentscaler.kube.client.api import JSON, KubeApi
@@ -118,6 +119,7 @@ class DeploymentWriter:
                     gate_image=self._gate_image,
                     workers=workers,
                     config_maps=await self._config_maps(inputs),
+                    grace_for_runs=grace_for_runs(inputs, progress),
                 )
                 _check_client_addresses(inputs, body)
                 return await self._create(inputs, body, progress, wanted)
@@ -145,6 +147,7 @@ class DeploymentWriter:
                 config_maps=await self._config_maps(inputs),
                 # A new strategy alone restarts no pod, because `hints` tells the running gates.
                 wait_is_outage=facts.wait_is_outage,
+                grace_for_runs=grace_for_runs(inputs, progress),
             )
             body = _with_kept_urls(build, inputs, facts)
             _check_client_addresses(inputs, body)

@@ -43,6 +43,7 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     tracked.progress.template.fingerprint = str((record.status.get("memory") or {}).get("template") or "")
     state = stored_state.stored(record.status)
     tracked.progress.status.saved_at = state.decided_at
+    tracked.progress.template.exiting_revision = state.exiting_revision
     if live.workload is not None:
         template = live.workload.template
         state = live_migrations.with_current_template_hash(state, template.former_version, template.version)
@@ -80,6 +81,7 @@ def propose(item: WorkItem, inputs: Inputs) -> Inputs:
     if not item.is_decision_due and tracked.decision is not None:
         return values.replace(inputs, previous_state=state, decision=tracked.decision)
     state = live_migrations.with_latency_limit_as_rate(state, inputs.observation)
+    state = values.replace(state, exiting_revision=tracked.progress.template.exiting_revision)
     target = _target(inputs.record, resolved, inputs.live, state)
     target = values.replace(target, standby=inputs.standby, pod_memory=inputs.pod_memory)
     target = with_grace_facts(target, inputs, tracked.progress.scale)

@@ -25,6 +25,7 @@ from agentscaler.core.constraints.schedules import unknown_zone
 from agentscaler.core.estimators.bottleneck import bounds as bottleneck
 from agentscaler.core.estimators.demand import queue, queue_conditions, sleep, sleep_conditions
 from agentscaler.core.estimators.memory.fit import is_memory_fixed, is_sized_above_objective
+from agentscaler.core.estimators.removal.longest_run import outlasts_grace_period
 from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.explanation.leak import memory_leak
 from agentscaler.core.explanation.metrics import metrics_available
@@ -48,7 +49,7 @@ def conditions(
         _uneven_load(ctx),
     )
     optional = (
-        queue_conditions.grace_period(ctx),
+        outlasts_grace_period(ctx) or queue_conditions.grace_period(ctx),
         memory_leak(ctx),
         sleep_conditions.sleeping(ctx, replicas),
         _stalled(ctx),

@@ -9,6 +9,7 @@ from typing import Any, Final
 from agentscaler.api.agent import agent
 from agentscaler.api.template_shape import misshapen
 from agentscaler.kube.manifests.template_identity import (
+    GRACE_FOR_RUNS,
     RESTARTED_AT,
     SETTINGS_GENERATION,
     WORKERS,
@@ -26,7 +27,7 @@ from agentscaler.sidecar.env_from import NO_CONFIG_MAPS, ConfigMaps
 from agentscaler.sidecar.no_limit import start_without_limit
 from agentscaler.sidecar.resources import with_platform
 from agentscaler.sidecar.running import sidecar_of
-from agentscaler.sidecar.shutdown import add_grace_period
+from agentscaler.sidecar.shutdown import DrainFacts, add_grace_period
 
 MANAGER: Final = "agentscaler"
 """Field manager of templates and settings."""
@@ -107,6 +108,7 @@ def deployment(
     workers: int | None = None,
     config_maps: ConfigMaps = NO_CONFIG_MAPS,
     wait_is_outage: bool = False,
+    grace_for_runs: int | None = None,
 ) -> Body:
     """Build the Deployment for `spec.template`.
 
@@ -119,6 +121,7 @@ def deployment(
         workers: The value of `tuning.workers.variable`, if that is set.
         config_maps: Those of `needed_config_maps` that could be read.
         wait_is_outage: Whether the user has given the live Deployment the strategy Recreate.
+        grace_for_runs: See `add_grace_period`.
 
     Raises:
         GateError: The pod cannot have the gate that is asked for, or a field that must be edited has the wrong type.
@@ -129,10 +132,11 @@ def deployment(
         annotations[WORKERS] = str(workers)
     if restarted_at is not None:
         annotations[RESTARTED_AT] = str(restarted_at)
+    if grace_for_runs is not None:
+        annotations[GRACE_FOR_RUNS] = str(grace_for_runs)
+    drain = drain_facts_of(record, wait_is_outage=wait_is_outage)._replace(grace_for_runs=grace_for_runs)
     try:
-        template = _template(
-            record, restart_generation, gate_image, workers, config_maps, wait_is_outage=wait_is_outage
-        )
+        template = _template(record, restart_generation, gate_image, workers, config_maps, drain=drain)
     except GateError:
         raise
     except (AttributeError, KeyError, TypeError, ValueError) as error:
@@ -237,7 +241,7 @@ def _template(
     workers: int | None,
     config_maps: ConfigMaps,
     *,
-    wait_is_outage: bool,
+    drain: DrainFacts,
 ) -> Body:
     """Return the user's template with the operator's label, the settings volume and mount, and the gate."""
     template: Body = deepcopy(dict(record.spec_raw["template"]))
@@ -255,7 +259,7 @@ def _template(
                 # It comes first, so that the other variables can refer to it.
                 others = [each for each in container.get("env") or () if each.get("name") != variable["name"]]
                 container["env"] = [variable, *others]
-            equip(template["spec"], container, record, gate_image, config_maps, wait_is_outage=wait_is_outage)
+            equip(template["spec"], container, record, gate_image, config_maps, drain=drain)
     return template
 
 
@@ -266,7 +270,7 @@ def equip(
     gate_image: str,
     config_maps: ConfigMaps = NO_CONFIG_MAPS,
     *,
-    wait_is_outage: bool = False,
+    drain: DrainFacts,
 ) -> None:
     """Add the settings volume, the default grace period and, if the spec has one, the gate to a pod spec, in place.
 
@@ -276,14 +280,13 @@ def equip(
         record: The AgentDeployment.
         gate_image: The gate image to use unless the spec names one.
         config_maps: Those of `needed_config_maps` that could be read.
-        wait_is_outage: See `DrainFacts`.
+        drain: From `drain_facts_of`.
 
     Raises:
         GateError: The pod cannot have the gate.
     """
     _mount(pod, agent, settings_name(record))
     gate = record.spec.gate if record.spec is not None else None
-    drain = drain_facts_of(record, wait_is_outage=wait_is_outage)
     if gate is None:
         add_grace_period(pod, None, drain.job_seconds)
     else:

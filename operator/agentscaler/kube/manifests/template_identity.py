@@ -29,6 +29,8 @@ WORKERS: Final = "agentscaler.dev/workers"
 JOB_SECONDS: Final = "agentscaler.dev/job-seconds"
 HAS_JOBS: Final = "agentscaler.dev/has-jobs"
 """The two annotations of a managed Deployment that say for which `spec.jobs` its template was written."""
+GRACE_FOR_RUNS: Final = "agentscaler.dev/grace-for-runs"
+"""The annotation of a managed Deployment with the seconds that its default grace period allows for runs."""
 _RESTART_ANNOTATIONS: Final = frozenset({SETTINGS_GENERATION, RESTARTED_AT, WORKERS})
 """All annotations that the operator writes to a pod template."""
 

@@ -9,6 +9,7 @@ from enum import Enum, auto
 from typing import Final
 
 from agentscaler.api.agent import agent
+from agentscaler.api.grace import KUBERNETES_GRACE_SECONDS
 from agentscaler.kube.client.paths import DEPLOYMENTS, Resource
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
 from agentscaler.kube.manifests.template_identity import has_new_jobs, template_hash
@@ -16,7 +17,7 @@ from agentscaler.kube.watch.selector import Selector
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.sidecar.args import NO_ARGS, GateArgs
-from agentscaler.sidecar.shutdown import KUBERNETES_GRACE_SECONDS, NO_DRAIN_LIMITS, DrainLimits
+from agentscaler.sidecar.shutdown import NO_DRAIN_LIMITS, DrainLimits
 
 DEFAULT_GRACE_SECONDS: Final = float(KUBERNETES_GRACE_SECONDS)
 _EXTENDED_RESOURCE: Final = re.compile(r"requested: \S*requests\.[^\s=]+/")
@@ -179,6 +180,8 @@ class Workload:
     """Annotation `agentscaler.dev/template-hash`; empty without one."""
     written_jobs: tuple[tuple[str, str], ...] = ()
     """The annotations `agentscaler.dev/job-seconds` and `agentscaler.dev/has-jobs`."""
+    grace_for_runs: int = 0
+    """Annotation `agentscaler.dev/grace-for-runs`."""
     release: str = ""
     written_hash: str = ""
     """The two parts of the label `agentscaler.dev/release`; empty without one."""

@@ -14,7 +14,7 @@ from typing import Final
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS, Resource
 from agentscaler.kube.manifests.owned_objects import ASLEEP, NAME_LABEL, RELEASE, RESTORED_AT, TEMPLATE_HASH
 from agentscaler.kube.manifests.ownership import controller_uid
-from agentscaler.kube.manifests.template_identity import RESTARTED_AT, WORKERS, written_jobs
+from agentscaler.kube.manifests.template_identity import GRACE_FOR_RUNS, RESTARTED_AT, WORKERS, written_jobs
 from agentscaler.kube.read.live_state import PodFacts
 from agentscaler.kube.read.live_state_parser import (
     DEPLOYMENT_HASH,
@@ -163,6 +163,7 @@ def _deployment(workload: Workload, body: Body) -> Workload:
         instance=((spec.get("selector") or {}).get("matchLabels") or {}).get(NAME_LABEL, ""),
         applied_hash=annotations.get(TEMPLATE_HASH, ""),
         written_jobs=written_jobs(annotations),
+        grace_for_runs=integer(annotations.get(GRACE_FOR_RUNS)) or 0,
         release=release,
         written_hash=written_hash,
         is_restore_undone=(metadata.get("labels") or {}).get(RESTORED_AT) != annotations.get(RESTORED_AT),

@@ -48,6 +48,7 @@ def url() -> Iterator[str]:
             stage.counter("agent_peer_runs_total", 0.375, {**at, "direction": direction})
         stage.counter("agent_sessions_created_total", 0.75, at)
         stage.gauge("agent_idle_seconds", 40 if pod == PODS[0] else 70, at)
+        stage.gauge("agent_longest_run_seconds", 900 if pod == PODS[0] else 5, at)
         stage.gauge("agent_accepted_concurrency", 12 if pod == PODS[0] else 10, at)
         stage.counter("agent_probes_total", 0.125, at)
         stage.counter("agent_slow_probes_total", 0.0625, at)

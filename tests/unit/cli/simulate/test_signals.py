@@ -30,6 +30,7 @@ NOT_SIMULATED = {
     SignalName.BACKGROUND_RUNS: "all work is done within requests",
     SignalName.PROVIDER_WAIT_RATIO: "simulated pods reject runs while their breakers are open",
     SignalName.APPLIED_GENERATION: "it only shows that a queue worker has settings",
+    SignalName.LONGEST_RUN: "the simulated service has no releases",
     SignalName.IDLE_TIME: "the simulated service never sleeps",
     SignalName.BYPASSING: "it only keeps a service from sleeping",
     SignalName.EXTRA_RUN_RATE: "simulated runs are not nested",

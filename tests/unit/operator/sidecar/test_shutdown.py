@@ -87,7 +87,9 @@ def beside(*containers: Body) -> Body:
         (None, {"drainSeconds": 40}, None, 640),
         (None, {}, 60, 600),
         (None, {"drainSeconds": 40}, 900, 970),
-        (50, {"drainSeconds": 40}, 900, 50),
+        (None, {"runTimeoutSeconds": 60}, None, 600),
+        (None, {"runTimeoutSeconds": 3600, "drainSeconds": 40}, 900, 3670),
+        (50, {"runTimeoutSeconds": 3600, "drainSeconds": 40}, 900, 50),
         (0, {}, None, 0),
     ],
 )

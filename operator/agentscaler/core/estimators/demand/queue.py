@@ -24,6 +24,7 @@ from __future__ import annotations
 from itertools import accumulate
 from math import inf
 
+from agentscaler.api.grace import GATE_GRACE_SECONDS, KUBERNETES_GRACE_SECONDS
 from agentscaler.core.estimators.demand import background, full_pods
 from agentscaler.core.estimators.startup import overdue_after_seconds
 from agentscaler.core.model.context import DecisionContext, Knowledge
@@ -32,11 +33,6 @@ from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.policy import PodMetrics, Policy, RunningJobs
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
-
-KUBERNETES_GRACE_SECONDS = 30.0
-"""The grace period of a pod whose template states none."""
-GATE_GRACE_SECONDS = 600.0
-"""The same for a pod with a gate."""
 
 # Whether scaling follows the queue alone
 

@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.api.grace import GATE_GRACE_SECONDS, KUBERNETES_GRACE_SECONDS
 from agentscaler.core.model.decision import Decision, Diagnosis
 from agentscaler.core.model.observation import Health, Observation, Signal
 from agentscaler.core.model.policy import (
@@ -24,7 +25,6 @@ from agentscaler.core.model.policy import (
 )
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.core.model.target import Pod, Target
-from agentscaler.sidecar.shutdown import GATE_GRACE_SECONDS, KUBERNETES_GRACE_SECONDS
 from agentscaler.stored import stored_state
 from tests.support.core.queue_worker import FINISHES, SETTLED, SLOTS, run, seen, worker
 from tests.support.core.worlds import BUSY, POLICY, START, Loop, condition, workers
