@@ -31,3 +31,5 @@ class FullPods:
     """The most jobs by which the queue has shrunk from one decision to the next without new pods."""
     fell_at: float | None = None
     """When the queue last shrank; None if it has not done so since it stood still."""
+    has_ignored_pods: bool = False
+    """Whether jobs have kept waiting although pods were added, which suggests a rate limit."""

@@ -6,7 +6,8 @@ ready pods to be full, and adds pods for the waiting jobs. The new pods have *ta
 more than it has done without them. All ready pods are then *proven*, so that further jobs get further pods.
 
 If the new pods have taken none, they stop being needed. The test is repeated when the queue grows, and every 15
-minutes. It starts from the same proven pods, so a repetition adds no pod to those that could not be removed.
+minutes. It starts from the same proven pods, so a repetition adds no pod to those that could not be removed. If jobs
+have kept waiting beside those pods, the evidence is kept until the queue stands still, also through an idle night.
 
 Invariant: the need is at most the proven pods, `UNPROVEN_PODS`, and the pods for the waiting jobs.
 
@@ -52,13 +53,16 @@ def track(ctx: DecisionContext) -> FullPods | None:
         state = _after_fall(state, before.waiting - waiting, now)
     if not waiting:
         # A rate-limited queue empties now and then. If each new backlog started afresh, each would add further pods.
-        has_unproven_pods = ctx.target.replicas > state.proven
-        return state if has_unproven_pods and now - state.seen_at < LONG_TERM_SECONDS else None
+        has_new_unproven_pods = ctx.target.replicas > state.proven and now - state.seen_at < LONG_TERM_SECONDS
+        return state if has_new_unproven_pods or state.has_ignored_pods else None
 
     if not before.waiting:
         state = replace(state, since=now, most_waiting=0.0)
     if state.fell_at is not None and now - max(state.fell_at, state.since) >= STANDSTILL_SECONDS:
-        state = replace(state, proven=ready, most_waiting=0.0, fell_at=None)
+        state = replace(state, proven=ready, most_waiting=0.0, fell_at=None, has_ignored_pods=False)
+    # Jobs have waited for a while beside pods that have never been seen to take one.
+    ignores_pods = now - state.since >= SETTLE_SECONDS and _settled_pods(state, now) > state.proven
+    state = replace(state, has_ignored_pods=state.has_ignored_pods or ignores_pods)
     awaits_new_pods = bool(starts) or ready < ctx.target.replicas
     is_testing = awaits_new_pods or waiting > state.most_waiting or now - state.tested_at >= RECENT_SECONDS
     tested_at = now if is_testing else state.tested_at

@@ -125,6 +125,35 @@ def test_rate_limited_queue_stays_far_below_the_maximum(seconds_between_jobs: in
     assert sum(most_pods) / len(most_pods) <= MAX_PODS / 2
 
 
+@pytest.mark.parametrize(("seconds_between_jobs", "gap_seconds"), [(5, 8), (60, 120)])
+def test_rate_limited_queue_gets_no_further_pods_after_each_idle_night(
+    seconds_between_jobs: int, gap_seconds: int
+) -> None:
+    for seed in seeds(4):
+        loop = service(3, 4, seconds_between_jobs=seconds_between_jobs)
+        for day in range(7):
+            send_at_random(loop, 7 * seed + day, gap_seconds=gap_seconds, job_seconds=5, seconds=HOUR // 2)
+            loop.run(300)
+            loop.now += 24 * HOUR
+        assert max(loop.replicas) <= 0.75 * MAX_PODS
+
+
+@pytest.mark.parametrize(("seconds_between_jobs", "delay_seconds"), [(0, 0), (30, 180)])
+def test_full_pods_of_the_next_day_wait_longer_only_after_jobs_were_held_back(
+    seconds_between_jobs: int, delay_seconds: int
+) -> None:
+    loop = service(3, 4, startup_seconds=120, seconds_between_jobs=seconds_between_jobs)
+    loop.send([60] * 36)
+    loop.run(1200)
+    loop.now += 24 * HOUR
+    loop.seconds_between_jobs = 0
+    loop.run(30)
+    loop.waits.clear()
+    loop.send([HOUR] * (4 * loop.replicas[-1] + 1))
+    loop.run(600)
+    assert loop.longest_wait <= 120 + 60 + delay_seconds
+
+
 def test_pods_that_were_added_in_vain_and_have_filled_up_delay_a_job_by_minutes() -> None:
     loop = service(3, 4, startup_seconds=120)
     loop.send([60] * 36)
