@@ -266,6 +266,7 @@ class Loop:
             self._repeated(item, inputs.observation, now)
             return
         inputs = rests.end(tracked, inputs)
+        inputs = await observer.inspect_release(item, inputs)
         inputs = decisions.propose(item, inputs)
         self._scheduler.decided(item, inputs)
         outcome = await actuator.configure(inputs, progress)

@@ -18,6 +18,7 @@ from __future__ import annotations
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.core.model.policy import Policy
+from agentscaler.core.model.runs import NO_RUNS
 from agentscaler.core.model.sample import Sample
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState, with_transient_fields
@@ -66,7 +67,7 @@ def _target_at(target: Target, observation: Observation) -> Target:
     """Return the workload as it should count for a past observation.
 
     The service may have had fewer pods at that time. If today's ready pods were compared with the pods that reported
-    metrics then, the observation would seem to be incomplete.
+    metrics then, the observation would seem to be incomplete. Which release had the runs of that time is unknown.
     """
     reporting_pods = int(observation.value(SignalName.PODS_REPORTING) or 0)
-    return replace(target, ready_replicas=min(target.ready_replicas, reporting_pods), pods=())
+    return replace(target, ready_replicas=min(target.ready_replicas, reporting_pods), pods=(), release_runs=NO_RUNS)

@@ -15,6 +15,7 @@ from typing import Any, Final, NamedTuple
 from agentscaler.catalog.inventory import Inventory, Selection
 from agentscaler.catalog.metrics import Metric, Metrics
 from agentscaler.core.model.observation import Health, Observation, Signal, SignalName
+from agentscaler.core.model.runs import NO_RUNS, ReleaseRuns
 from agentscaler.frameworks.preset import Preset
 from agentscaler.signals.arrival_reader import OnRate, read_arrivals
 from agentscaler.signals.client.errors import QueryError, UnknownServer
@@ -44,6 +45,7 @@ from agentscaler.signals.query.parts import Owner, Owners, divided
 from agentscaler.signals.query.plan import Plan, plan
 from agentscaler.signals.query.promql import OBJECT, SIGNAL, Dialect, union
 from agentscaler.signals.query.request import Override, SignalRequest
+from agentscaler.signals.release_runs import release_runs
 from agentscaler.signals.sender import Pending, Sender
 from agentscaler.signals.side_queries import SideQueries
 from agentscaler.signals.survey import Survey, SurveyError, survey
@@ -368,7 +370,15 @@ class Collector:
         if (query_plan := self._plan_alone(request)) is None:
             return None
         at = now - self._delays[request.server].of(request)
-        return await rows_of_object(self._endpoints[request.server], query_plan, request, at, build)
+        found = await rows_of_object(self._endpoints[request.server], query_plan, request, at, build)
+        return None if found is None else found.values.get(request.key, {})
+
+    async def release_runs(self, request: SignalRequest, since: float, now: float) -> ReleaseRuns:
+        """Return what the request's `pods` show of their runs since a Unix time. A query that fails shows none."""
+        if (query_plan := self._plan_alone(request)) is None:
+            return NO_RUNS
+        at = now - self._delays[request.server].of(request)
+        return await release_runs(self._endpoints[request.server], query_plan, request, since=since, at=at)
 
     async def memory_by_pod(self, request: SignalRequest, at: float) -> dict[str, float]:
         """Return the lowest memory of each pod in the minute before `at`, in Unix seconds. Unknown pods are omitted."""

@@ -34,6 +34,12 @@ class Service:
 class CountingCollector(Collector):
     looks = 0
     """How often the series of an object's pods were listed."""
+    release_queries = 0
+    """How often the runs of a release's own pods were requested."""
+
+    async def release_runs(self, *arguments: Any) -> Any:
+        self.release_queries += 1
+        return await super().release_runs(*arguments)
 
     async def inventory(self, *arguments: Any) -> Any:
         self.looks += 1

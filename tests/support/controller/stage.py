@@ -120,6 +120,9 @@ class Agents:
     async def pods_in_flight(self, *_: Any) -> Mapping[str, float]:
         return dict(self.in_flight)
 
+    async def release_runs(self, *_: Any) -> None:
+        """Return None, which makes the values count as those of the release's own pods."""
+
     async def oldest_runs(self, *_: Any) -> Mapping[str, float]:
         return dict(self.oldest)
 

@@ -83,7 +83,9 @@ def propose(item: WorkItem, inputs: Inputs) -> Inputs:
     state = live_migrations.with_latency_limit_as_rate(state, inputs.observation)
     state = values.replace(state, exiting_revision=tracked.progress.template.exiting_revision)
     target = _target(inputs.record, resolved, inputs.live, state)
-    target = values.replace(target, standby=inputs.standby, pod_memory=inputs.pod_memory)
+    target = values.replace(
+        target, standby=inputs.standby, pod_memory=inputs.pod_memory, release_runs=inputs.release_runs
+    )
     target = with_grace_facts(target, inputs, tracked.progress.scale)
     decision = decide(resolved.policy, target, inputs.observation, state, inputs.now)
     return values.replace(inputs, previous_state=state, target=target, decision=decision, is_new_decision=True)

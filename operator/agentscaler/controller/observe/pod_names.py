@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from agentscaler.kube.read.live_state import PodFacts
+from agentscaler.kube.read.live_state import Owner, PodFacts
 from agentscaler.signals.query.promql import ORDINAL_SUFFIX, RANDOM_SUFFIX, one_of
 
 REMEMBERED_SECONDS: Final = 900.0
@@ -32,8 +32,14 @@ def _pattern(pod: PodFacts) -> str:
     """Match all pods of the same controller if their names are unique to it. That includes past and future pods."""
     kind, owner = pod.owner
     prefix, _, suffix = pod.name.rpartition("-")
-    if prefix == owner and kind == "ReplicaSet" and len(owner) < _MAX_PREFIX_LENGTH:
-        return one_of((owner,)) + RANDOM_SUFFIX
     if prefix == owner and kind == "StatefulSet" and len(suffix) <= _MAX_ORDINAL_DIGITS:
         return one_of((owner,)) + ORDINAL_SUFFIX
-    return one_of((pod.name,))
+    return pattern_of_template(pod.name, pod.owner)
+
+
+def pattern_of_template(name: str, owner: Owner) -> str:
+    """Match a pod, and only such others as have its template. Those are all pods of its ReplicaSet, if it has one."""
+    is_named_after_owner = name.rpartition("-")[0] == owner.name and len(owner.name) < _MAX_PREFIX_LENGTH
+    if is_named_after_owner and owner.kind == "ReplicaSet":
+        return one_of((owner.name,)) + RANDOM_SUFFIX
+    return one_of((name,))

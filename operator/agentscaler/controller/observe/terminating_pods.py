@@ -20,9 +20,8 @@ ByPod = Callable[[], Awaitable[Mapping[str, float]]]
 
 async def terminating_pods(inputs: Inputs, read_runs: ByPod, read_ages: ByPod) -> tuple[TerminatingPod, ...]:
     """Return the terminating pods. Only a gate that receives the agent's requests shows all their work."""
-    current = {pod.template_hash for pod in inputs.live.pods if pod.current and not pod.terminating} - {""}
     found = tuple(
-        TerminatingPod(pod.name, pod.deleted_at, pod.deletion_grace_seconds, pod.template_hash in current)
+        TerminatingPod(pod.name, pod.deleted_at, pod.deletion_grace_seconds)
         for pod in inputs.live.pods
         if pod.terminating
     )

@@ -17,6 +17,7 @@ from agentscaler.core.model.leak import PodMemory
 from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.runs import NO_RUNS, ReleaseRuns
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Standby, Target, TerminatingPod
@@ -115,6 +116,8 @@ class Inputs:
     inspection: Inspection = _NOT_INSPECTED
     pod_memory: tuple[PodMemory, ...] | None = None
     """None unless a leaking pod may have to be replaced, or may be hidden by a larger one."""
+    release_runs: ReleaseRuns = NO_RUNS
+    """They are read only while they could prove the release."""
     scale_in_constraint: Cause | None = None
     """Why the proposed scale-in may not remove pods yet."""
     at_risk: Mapping[str, EvictionRisk] = field(default_factory=dict)

@@ -96,10 +96,11 @@ def _no_run_seen(ctx: DecisionContext) -> str:
         return _NO_JOB_SEEN
     if seen_work.has_only_quick_requests(ctx):
         action = "tighten" if ctx.policy.objectives.latency else "set"
-        is_grouped = proof.may_hide_early_responses(ctx)
+        is_grouped = proof.may_hide_early_responses(ctx.observation)
+        seconds = rounded(proof.shortest_run_seconds(ctx.policy))
         cause = (
             f"This release has shown no run yet, {'and mostly' if is_grouped else 'only'} requests of less than "
-            f"{rounded(proof.shortest_run_seconds(ctx))} s. If those are the runs, {action} spec.objectives.latency to "
+            f"{seconds} s. If those are the runs, {action} spec.objectives.latency to "
             f"about {_ADVISED_FACTOR} times their duration.{_EXACT_CODES if is_grouped else ''}"
         )
     else:

@@ -23,7 +23,6 @@ from agentscaler.core.model.histogram import value_at_rank
 from agentscaler.core.model.load import Work
 from agentscaler.core.model.observation import Health, Observation, SignalName
 from agentscaler.core.model.policy import NO_LIMIT, Mode, Policy
-from agentscaler.core.model.runs import quick_seconds
 from agentscaler.core.model.settings import SettingName, Settings, describe
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
@@ -155,8 +154,7 @@ class DecisionContext:
     @property
     def quick_seconds(self) -> float:
         """The duration below which a successful request is no run. See `model.runs`."""
-        objective = self.policy.objectives.latency
-        return quick_seconds(objective.target_seconds if objective else None)
+        return self.policy.objectives.quick_seconds
 
     @property
     def run_share(self) -> float:

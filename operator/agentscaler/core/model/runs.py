@@ -12,6 +12,8 @@ of 0.1 s is quick.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 MAX_QUICK_SECONDS = 1.0
 """A request that takes this long is a run, whatever the latency target."""
 TARGET_FACTOR = 30
@@ -25,3 +27,20 @@ def quick_seconds(target_seconds: float | None) -> float:
     if target_seconds is None:
         return 0.0
     return min(MAX_QUICK_SECONDS, target_seconds / TARGET_FACTOR)
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseRuns:
+    """What the pods of one release show of their runs. A value that is unknown is 0, because it proves nothing."""
+
+    mean_seconds: float = 0.0
+    """The mean duration of their requests in the last ten minutes."""
+    buckets: tuple[tuple[float, float], ...] = ()
+    """The durations of those requests, in the form of `Observation.service_buckets`."""
+    open_requests: float = 0.0
+    """The requests that they have in flight."""
+    background_runs: float = 0.0
+    """Their runs without an open request. See `estimators.demand.background`."""
+
+
+NO_RUNS = ReleaseRuns()

@@ -68,15 +68,18 @@ def pods_among(
     """
     found = tuple(pod.facts for pod in owned_by(workload, pods))
     if replica_sets is not None:
-        template = (workload.uid, workload.template.fingerprint)
-        current = {
-            each.template_hash for each in replica_sets if (each.deployment, each.template_fingerprint) == template
-        }
+        current = current_hashes(workload, replica_sets)
     elif workload.revision:
         current = {workload.revision}
     else:
         return found
     return tuple(replace(pod, current=pod.template_hash in current) for pod in found)
+
+
+def current_hashes(deployment: Workload, replica_sets: Iterable[ReplicaSetFacts]) -> set[str]:
+    """Return the `pod-template-hash` of each ReplicaSet that has the Deployment's template."""
+    template = (deployment.uid, deployment.template.fingerprint)
+    return {each.template_hash for each in replica_sets if (each.deployment, each.template_fingerprint) == template}
 
 
 def inferred_template(workload: Workload, pods: Iterable[OwnedPod], before: Template) -> Template:

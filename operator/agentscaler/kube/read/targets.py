@@ -31,10 +31,11 @@ from agentscaler.kube.read.conflicts import (
     shared_conflict,
     stored_conflict,
 )
-from agentscaler.kube.read.live_state import ConflictFacts, LiveState, PodFacts, StandbyFacts
+from agentscaler.kube.read.live_state import ConflictFacts, LiveState, PodFacts, ReleasePods, StandbyFacts
 from agentscaler.kube.read.mesh import MeshProxy
 from agentscaler.kube.read.pod_limits import PodLimits
 from agentscaler.kube.read.pods import inferred_template, owned_by, pods_among, worst_mesh_proxy
+from agentscaler.kube.read.release_pods import release_pods
 from agentscaler.kube.read.sources import Needs, Sources
 from agentscaler.kube.read.target_problems import (
     no_selector,
@@ -67,6 +68,7 @@ class _Pods:
     has_namesake: bool = False
     """Whether the selector also matches pods of a Rollout with the same name."""
     oom_kills: tuple[tuple[str, float], ...] = ()
+    of_release: ReleasePods = field(default_factory=ReleasePods)
 
 
 @dataclass(slots=True)
@@ -298,6 +300,7 @@ class Targets:
             base=base_file(record, needs.base.read()) if needs.base is not None and base_name(record) else None,
             pods=tracked.pods.pods if show_pods else (),
             pods_known=show_pods,
+            release_pods=tracked.pods.of_release,
             oom_kills=tracked.pods.oom_kills,
             named_pods=named_pods,
             peer_service_version=_version(needs.peer_service.read()) if needs.peer_service is not None else None,
@@ -326,20 +329,23 @@ class Targets:
         needs = tracked.needs
         assert needs.pods is not None
         pods = needs.pods.read()
-        replica_sets = needs.replica_sets.read() if needs.replica_sets is not None and workload.rolling_out else None
+        replica_sets = needs.replica_sets.read() if needs.replica_sets is not None else None
         if tracked.pods_changed and pods.loaded and (replica_sets is None or replica_sets.loaded):
             before = tracked.pods if tracked.pods.workload == workload.uid else _Pods()
-            found = pods_among(workload, pods.values, None if replica_sets is None else replica_sets.values)
+            sets = None if replica_sets is None else replica_sets.values
+            found = pods_among(workload, pods.values, sets if workload.rolling_out else None)
             known = workload.template.is_known
+            inferred = NO_TEMPLATE if known else inferred_template(workload, pods.values, before.template)
             tracked.pods_changed = False
             tracked.pods = _Pods(
                 workload.uid,
                 found,
                 limits=before.limits.after(workload, found),
                 mesh=worst_mesh_proxy(found, before.mesh),
-                template=NO_TEMPLATE if known else inferred_template(workload, pods.values, before.template),
+                template=inferred,
                 has_namesake=any((pod.owner_kind, pod.owner_name) == ("Rollout", workload.name) for pod in pods.values),
                 oom_kills=tuple(kill for pod in found for kill in pod.killed_at.items()),
+                of_release=release_pods(workload, pods.values, sets or (), inferred),
             )
         return (pods,) if replica_sets is None else (pods, replica_sets)
 

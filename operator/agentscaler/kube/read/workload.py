@@ -145,6 +145,9 @@ class Workload:
     """Whether pods of older revisions are being replaced, or the controller has not seen the latest spec."""
     revision: str = ""
     """The revision label of the current pods in a rollout. Empty for a Deployment, whose ReplicaSets show it."""
+    template_revision: str | None = None
+    """The revision label of the pods that have the template, even if no rollout creates any. It is None for a
+    Deployment, and until the controller has seen the latest spec."""
     max_surge: str = "25%"
     """Extra pods that a rollout may create, as a number or a percentage of `replicas`."""
     wait_is_outage: bool = False

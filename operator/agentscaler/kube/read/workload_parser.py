@@ -195,6 +195,7 @@ def _stateful_set(workload: Workload, body: Body) -> Workload:
         workload,
         rolling_out=workload.rolling_out or replacing,
         revision=str(status.get("updateRevision") or "") if replacing else "",
+        template_revision=None if workload.rolling_out else status.get("updateRevision"),
         max_surge="0",
         # The pod that a scale-in removes still counts, so that it finishes its work while the first pod serves.
         wait_is_outage=max(workload.replicas, workload.status_replicas) <= 1,
@@ -218,6 +219,7 @@ def _rollout(workload: Workload, body: Body) -> Workload:
         selector=workload.selector or _without_revision(str(status.get("selector") or "")),
         rolling_out=workload.rolling_out or replacing,
         revision=str(active or latest or "") if replacing else "",
+        template_revision=None if workload.rolling_out else status.get("currentPodHash"),
         max_surge="100%" if canary is None or canary.get("trafficRouting") else _max_surge(canary),
     )
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from math import inf, isfinite
 from typing import Any, Final
 
+from agentscaler.catalog.metrics import Metric
 from agentscaler.signals.query.item import BUCKETS
 from agentscaler.signals.query.promql import OBJECT, SIGNAL
 
@@ -47,6 +48,12 @@ def counts(result: Iterable[Any], namespace_label: str) -> dict[tuple[str, str],
                 unreadable.add(key)
     readable = {key: tuple(sorted(rows)) for key, rows in classic.items() if key not in unreadable}
     return {key: found for key, found in (native | readable).items() if found[-1][0] == inf and found[-1][1] > 0}
+
+
+def in_seconds(buckets: Shares, metric: Metric | None) -> Shares:
+    """Convert the bounds from the unit of their metric."""
+    scale = metric.scale if metric is not None else 1.0
+    return buckets if scale == 1.0 else tuple((bound * scale, share) for bound, share in buckets)
 
 
 def _shares(found: Counts) -> Shares:

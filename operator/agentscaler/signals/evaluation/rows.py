@@ -63,7 +63,7 @@ def _parse(response: QueryResponse, server: Server, agents: Mapping[Key, str]) -
     for row in response.result:
         labels = row["metric"]
         key = (labels.get(namespace), labels.get(OBJECT))
-        if key not in agents:
+        if key not in agents or labels[SIGNAL] == distribution.ROW:  # `parse_slow` reads the buckets.
             continue
         name, into = labels[SIGNAL], values
         if name == LOST:

@@ -22,7 +22,12 @@ SAMPLE_SECONDS: Final = 15
 
 def mean(m: Metrics, d: Dialect, name: S) -> list[Item]:
     """Build the row of a run time, if the pods export any duration."""
-    window, fields = d.server.window(CATALOGUE[name].window), frozenset({"duration"})
+    return mean_over(m, d, name, d.server.window(CATALOGUE[name].window))
+
+
+def mean_over(m: Metrics, d: Dialect, name: S, window: int) -> list[Item]:
+    """Build that row over any window."""
+    fields = frozenset({"duration"})
     if not m.duration:
         if not m.mean_duration:
             return []

@@ -18,8 +18,9 @@ from agentscaler.kube.client.paths import Access, Resource
 from agentscaler.kube.manifests.disruption_marks import RECORD, marks_of
 from agentscaler.kube.read.live_state import LiveState, Stuck
 from agentscaler.kube.read.pods import pod_of, pods_among
+from agentscaler.kube.read.release_pods import release_pods
 from agentscaler.kube.read.scales import Scales
-from agentscaler.kube.read.workload import NO_TEMPLATE, RemovalOrder
+from agentscaler.kube.read.workload import NO_TEMPLATE, RemovalOrder, Template
 from agentscaler.kube.read.workload_parser import selector_of, with_pods
 from agentscaler.kube.watch.cache import View
 from agentscaler.kube.workloads.discovery import Discovery, UnscalableKindError, resource_of
@@ -74,6 +75,40 @@ def test_rollout_state_and_pods_of_an_argo_rollout(strategy, status, rolling, cu
     of_its_deployment = pod("web-c-1", "ReplicaSet", "web-c", **{"pod-template-hash": "c"})
     assert rollout.rolling_out is rolling
     assert [each.name for each in pods_among(rollout, [*pods, of_its_deployment]) if each.current] == current
+
+
+def of_release(target, pods, inferred=NO_TEMPLATE):
+    found = release_pods(target, pods, (), inferred)
+    return [each.name for each in found.names], found.have_template
+
+
+@pytest.mark.parametrize(
+    ("status", "revisions", "expected"),
+    [
+        (NEW, "ab", (["web-1"], True)),
+        (NEW, "aa", (["web-0", "web-1"], False)),
+        (NEW, "ac", ([], False)),
+        (NEW | {"observedGeneration": 1}, "bb", (["web-0", "web-1"], False)),
+    ],
+    ids=["one new pod", "only old pods", "two old revisions", "a template that the controller has not seen"],
+)
+def test_pods_of_the_release_of_a_stateful_set(status, revisions, expected):
+    stateful_set = workload(STATEFUL_SET, {"updateStrategy": {"type": "OnDelete"}}, status)
+    labels = [{"controller-revision-hash": each} for each in revisions]
+    pods = [pod(f"web-{ordinal}", "StatefulSet", "web", **each) for ordinal, each in enumerate(labels)]
+    assert of_release(stateful_set, pods) == expected
+
+
+def test_the_active_pods_of_a_blue_green_rollout_are_not_those_of_its_release():
+    status = {"stableRS": "a", "currentPodHash": "b", "blueGreen": {"activeSelector": "a"}}
+    rollout = workload(ROLLOUT, {"strategy": {"blueGreen": {}}}, status)
+    pods = [pod(f"web-{each}-1", "ReplicaSet", f"web-{each}", **{ROLLOUT_HASH: each}) for each in "ab"]
+    assert of_release(rollout, pods) == (["web-b-1"], True)
+
+
+def test_the_pods_of_the_release_of_a_generic_kind_have_its_images():
+    pods = [pod(each)._replace(template=Template(images={"agent": each})) for each in ("old", "new")]
+    assert of_release(workload(POOL), pods, pods[1].template) == (["new"], True)
 
 
 def test_rollout_with_a_workload_ref_has_its_selector_in_status():

@@ -42,6 +42,7 @@ RETIRED = {
     "Only the two rules that the search replaced read it.": "misses.measured.pods_per_rate peak.full_pod_seconds",
     "Only rules of the search that showed no gain read it.": "search.episode.since_reference",
     "Scrapes that time out now add pods whether or not one has been answered.": "scrape_timeouts.answered_at",
+    "A release now shows its runs in its own pods, without a wait for the old ones.": "release.alone_since",
 }
 """Why a key of the controller state is no longer kept. A key includes all below it."""
 RETIRED_FROM_RECORDS = {

@@ -7,65 +7,99 @@ Any *release*, which is another pod template, can change how the agent answers.
 
 Invariant: a proof holds for exactly the release whose pods have shown it.
 
-Example: a service has runs of 8 s. Its next release answers the same requests with 202 in 80 ms. The metrics still show
-the old runs for ten minutes, but those prove nothing. After the user adds a gate that counts the work, the first run is
-the proof.
+The signals are sums over all pods, and contain the runs of old pods for ten minutes. A run therefore has to show twice:
+in the signals, which are checked for impossible values, and in `Target.release_runs`, which covers only the release's
+pods. A release begins with its first pod. Until then, the old pods serve, and their proof holds.
+
+Example: a service has runs of 8 s. Its next release answers the same requests with 202 in 80 ms. The signals still show
+the old runs, but the new pods show none. After the user adds a gate that counts the work, the first run is the proof.
 """
 
 from __future__ import annotations
 
-from itertools import takewhile
 from math import sqrt
 
-from agentscaler.core.estimators.demand import background, queue
+from agentscaler.core.estimators.demand import queue
 from agentscaler.core.model.context import DecisionContext, Knowledge
-from agentscaler.core.model.observation import SignalName
-from agentscaler.core.model.policy import Mode
-from agentscaler.core.model.runs import MAX_QUICK_SECONDS, OUTLIER_SHARE
+from agentscaler.core.model.observation import Observation, SignalName
+from agentscaler.core.model.policy import Mode, Policy
+from agentscaler.core.model.runs import MAX_QUICK_SECONDS, OUTLIER_SHARE, ReleaseRuns
 from agentscaler.core.model.state import ControllerState, Release
+from agentscaler.core.model.target import Target
 from agentscaler.core.model.values import replace
 
 BUSY_SECONDS = 30.0
 """Open requests count as runs if the scrapes show them for this long. One scrape can meet a burst of quick ones."""
 BUSY_SIGMAS = 4.0
 """They must also exceed the quick ones by this many standard deviations. One false proof would end the floor."""
-COMPLETED_SECONDS = 720.0
-"""The time for which the metrics can show a completed run: ten minutes, and the age of buckets that are rarely read."""
 MAJORITY = 0.5
 """The share of the requests that must be slow if the metrics cannot show which of the quick ones had status 202."""
 
 
+def _version(target: Target) -> str:
+    """Return the version of the release, or "" if the operator cannot see the template or no pod has it."""
+    return "" if target.is_template_unused else target.template or target.image
+
+
+def is_proven(target: Target, state: ControllerState) -> bool:
+    """Return whether an earlier decision has found a proof that still holds."""
+    return state.has_seen_run and _version(target) in {"", state.release.version}
+
+
 def track_release(ctx: DecisionContext) -> ControllerState:
-    """Drop the proof of an earlier release, and record since when that release has no pods."""
-    state = ctx.state
-    release = state.release
-    # The version is empty while the operator cannot see the pods' template.
-    version = ctx.target.template or ctx.target.image or release.version
-    if version != release.version:
-        # If no earlier release is known to have had runs, none of theirs can be mistaken for a proof.
-        follows_runs = bool(release.version) and (state.has_seen_run or release.alone_since != 0)
-        return replace(state, has_seen_run=False, release=Release(version, None if follows_runs else 0.0))
-    if release.alone_since is None and not _may_have_old_pods(ctx):
-        return replace(state, release=Release(version, ctx.now))
-    return state
+    """Drop the proof of an earlier release."""
+    version = _version(ctx.target)
+    if version == ctx.state.release.version or is_proven(ctx.target, ctx.state):
+        return ctx.state
+    return replace(ctx.state, has_seen_run=False, release=Release(version, has_had_proof(ctx.state)), busy_since=None)
 
 
-def _may_have_old_pods(ctx: DecisionContext) -> bool:
-    """Return whether pods of an earlier release still serve, or still finish their runs after the rollout."""
-    current_pods = ctx.target.replicas + sum(pod.is_current for pod in ctx.target.terminating_pods)
-    return ctx.target.rolling_out or ctx.amount(SignalName.PODS_REPORTING) > current_pods
+def has_had_proof(state: ControllerState) -> bool:
+    """Return whether any release has shown a run."""
+    return state.has_seen_run or state.release.follows_proof
+
+
+def may_have_runs(policy: Policy, observation: Observation) -> bool:
+    """Return whether the signals show anything that could be a run. Only then does `Target.release_runs` matter."""
+    runs = _of_all_pods(observation)
+    return _are_slow(runs, policy, observation) or _are_open(runs, policy, observation) or runs.background_runs > 0
+
+
+def busy_since(ctx: DecisionContext) -> float | None:
+    """Return since which scrape the pods of an unproven release have had open runs, or None."""
+    # If the query for the rate has failed, quick requests would seem to explain none of the open ones.
+    if ctx.state.has_seen_run or ctx.knowledge is not Knowledge.KNOWN:
+        return None
+    is_busy = all(_are_open(runs, ctx.policy, ctx.observation) for runs in _views(ctx))
+    return (ctx.state.busy_since or ctx.scraped_at) if is_busy else None
 
 
 def has_seen_run(ctx: DecisionContext) -> bool:
     """Return whether the current release shows a run now, or has shown one."""
     if ctx.state.has_seen_run or _is_queue_visible(ctx):
         return True
-    alone_since = ctx.state.release.alone_since
-    if alone_since is None:
-        return False
-    are_completed_runs_its_own = not alone_since or ctx.now - alone_since >= COMPLETED_SECONDS
-    has_runs_in_progress = _has_open_runs(ctx, alone_since) or background.runs(ctx) > 0
-    return has_runs_in_progress or (are_completed_runs_its_own and has_completed_runs(ctx))
+    since = ctx.state.busy_since
+    if since is not None and ctx.scraped_at - since >= BUSY_SECONDS:
+        return True
+    return all(runs.background_runs > 0 or _are_slow(runs, ctx.policy, ctx.observation) for runs in _views(ctx))
+
+
+def _views(ctx: DecisionContext) -> tuple[ReleaseRuns, ReleaseRuns]:
+    """Return what all pods show, and what those of the release show."""
+    of_all_pods = _of_all_pods(ctx.observation)
+    return of_all_pods, ctx.target.release_runs or of_all_pods
+
+
+def _of_all_pods(observation: Observation) -> ReleaseRuns:
+    def lower_bound(name: SignalName) -> float:
+        return observation.at_least(name) or 0.0
+
+    return ReleaseRuns(
+        mean_seconds=lower_bound(SignalName.SERVICE_TIME),
+        buckets=observation.service_buckets,
+        open_requests=lower_bound(SignalName.IN_FLIGHT),
+        background_runs=lower_bound(SignalName.BACKGROUND_RUNS),
+    )
 
 
 def _is_queue_visible(ctx: DecisionContext) -> bool:
@@ -79,54 +113,52 @@ def _is_queue_visible(ctx: DecisionContext) -> bool:
     return replicas.queue is not None and queue.is_known(ctx.policy, ctx.observation) and is_confirmed
 
 
-def shortest_run_seconds(ctx: DecisionContext) -> float:
+def shortest_run_seconds(policy: Policy) -> float:
     """Return how long a request must take to be a proof.
 
     Without a latency target, every request counts as a run everywhere else. A 202 would then prove itself.
     """
-    return ctx.quick_seconds or MAX_QUICK_SECONDS
+    return policy.objectives.quick_seconds or MAX_QUICK_SECONDS
 
 
-def request_rate(ctx: DecisionContext) -> float:
+def request_rate(observation: Observation) -> float:
     """Return the requests per second, including quick ones: over ten minutes, or over one if that is more."""
     rates = (SignalName.REQUEST_RATE_60, SignalName.REQUEST_RATE_600)
-    return max(ctx.observation.at_least(name) or 0.0 for name in rates)
+    return max(observation.at_least(name) or 0.0 for name in rates)
 
 
 def has_completed_runs(ctx: DecisionContext) -> bool:
-    """Return whether requests of the last ten minutes, to any release, are known to be slow, apart from outliers.
+    """Return whether requests of the last ten minutes, to any release, are known to be slow."""
+    return _are_slow(_of_all_pods(ctx.observation), ctx.policy, ctx.observation)
+
+
+def _are_slow(runs: ReleaseRuns, policy: Policy, observation: Observation) -> bool:
+    """Return whether completed requests are known to be slow, apart from outliers.
 
     A quick failure counts in the error rate, but it does not show that the metrics time the agent's work.
     """
-    shortest_seconds = shortest_run_seconds(ctx)
+    shortest_seconds = shortest_run_seconds(policy)
     # The mean is proof even without buckets, or with a bucket that contains both quick requests and runs.
-    is_mean_slow = (ctx.observation.at_least(SignalName.SERVICE_TIME) or 0.0) >= shortest_seconds
-    shares_above = (1.0 - share for bound, share in ctx.observation.service_buckets if bound >= shortest_seconds)
-    slow_share = max(shares_above, default=0.0)
-    if may_hide_early_responses(ctx):
+    is_mean_slow = runs.mean_seconds >= shortest_seconds
+    slow_share = max((1.0 - share for bound, share in runs.buckets if bound >= shortest_seconds), default=0.0)
+    if may_hide_early_responses(observation):
         return slow_share >= MAJORITY
-    return request_rate(ctx) > 0 and (is_mean_slow or slow_share >= OUTLIER_SHARE)
+    return request_rate(observation) > 0 and (is_mean_slow or slow_share >= OUTLIER_SHARE)
 
 
-def may_hide_early_responses(ctx: DecisionContext) -> bool:
+def may_hide_early_responses(observation: Observation) -> bool:
     """Return whether the exporter records successes as `2xx`. Slow uploads beside status 202 then look like runs."""
-    return bool(ctx.observation.at_least(SignalName.GROUPED_SUCCESS_RATE))
+    return bool(observation.at_least(SignalName.GROUPED_SUCCESS_RATE))
 
 
-def _has_open_runs(ctx: DecisionContext, since: float) -> bool:
-    """Return whether more requests stay open than quick ones can explain, in the scrapes from a time on.
+def _are_open(runs: ReleaseRuns, policy: Policy, observation: Observation) -> bool:
+    """Return whether more requests are open than the quick ones of the whole service can explain.
 
     This finds runs that take many minutes, and those of an agent that exports only a gauge.
 
     For example, 4 requests per second of less than 1 s leave at most 4 open on average (Little's law), with a standard
     deviation of 2. More than 12 open requests are proof.
     """
-    is_measured = not ctx.observation.signal(SignalName.IN_FLIGHT).derived
-    # If the query for the rate has failed, quick requests would seem to explain none of the open ones.
-    if not is_measured or ctx.knowledge is not Knowledge.KNOWN:
-        return False
-    quick_load = request_rate(ctx) * shortest_run_seconds(ctx)
-    most_by_chance = quick_load + BUSY_SIGMAS * sqrt(max(quick_load, 0.0))
-    newest_first = (scrape for scrape in reversed(ctx.state.work) if scrape.at >= since)
-    busy_scrapes = list(takewhile(lambda scrape: scrape.running > most_by_chance, newest_first))
-    return bool(busy_scrapes) and busy_scrapes[0].at - busy_scrapes[-1].at >= BUSY_SECONDS
+    is_measured = not observation.signal(SignalName.IN_FLIGHT).derived
+    quick_load = request_rate(observation) * shortest_run_seconds(policy)
+    return is_measured and runs.open_requests > quick_load + BUSY_SIGMAS * sqrt(max(quick_load, 0.0))

@@ -41,7 +41,7 @@ def run_seconds(ctx: DecisionContext) -> float:
 
 def has_only_quick_requests(ctx: DecisionContext) -> bool:
     """Return whether the service has had requests in the last ten minutes, although its release has shown no run."""
-    return not ctx.state.has_seen_run and request_rate(ctx) > 0
+    return not ctx.state.has_seen_run and request_rate(ctx.observation) > 0
 
 
 def is_used_without_runs(ctx: DecisionContext) -> bool:
@@ -59,7 +59,7 @@ def is_used_without_runs(ctx: DecisionContext) -> bool:
 def responds_early(ctx: DecisionContext) -> bool:
     """Return whether the work of a notable share of the last ten minutes' runs has continued after their responses."""
     early_rate = ctx.observation.at_least(SignalName.EARLY_RESPONSE_RATE) or 0.0
-    return early_rate > OUTLIER_SHARE * request_rate(ctx) * _slow_share(ctx)
+    return early_rate > OUTLIER_SHARE * request_rate(ctx.observation) * _slow_share(ctx)
 
 
 def has_uncounted_jobs(ctx: DecisionContext) -> bool:
@@ -79,7 +79,7 @@ def has_uncounted_jobs(ctx: DecisionContext) -> bool:
 def last_runs(ctx: DecisionContext) -> Sample | None:
     """Return when runs last completed, with their rate until then. Return None once a gauge shows that none is left."""
     if ctx.amount(SignalName.REQUEST_RATE_60) * ctx.run_share > 0:
-        return Sample(ctx.now, request_rate(ctx) * _slow_share(ctx))
+        return Sample(ctx.now, request_rate(ctx.observation) * _slow_share(ctx))
     is_known_idle = ctx.value(SignalName.IN_FLIGHT) == 0 and not ctx.observation.signal(SignalName.IN_FLIGHT).derived
     return None if is_known_idle else ctx.state.last_runs
 

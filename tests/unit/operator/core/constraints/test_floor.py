@@ -11,6 +11,7 @@ import pytest
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.runs import NO_RUNS, ReleaseRuns
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Standby, Target
 from agentscaler.stored import stored_state
@@ -48,6 +49,7 @@ def requests(rate, seconds, **more):
 QUICK = requests(1.5, 0.08)
 RUNS = requests(0.25, 8.0)
 NOTHING = requests(0.0, 0.0)
+ONLY_QUICK = ReleaseRuns(mean_seconds=0.08, buckets=((0.1, 1.0), (1.0, 1.0)), open_requests=0.1)
 JOB_SECONDS = {"metric": "job_seconds", "kind": "Histogram"}
 
 
@@ -244,7 +246,7 @@ class TestNewRelease:
     def test_the_runs_of_the_old_release_prove_nothing(self, target_seconds):
         loop, before = self.proven(target_seconds=target_seconds)
         assert 1 < before < FOUND
-        release(loop, "2", rolling_out=True)
+        release(loop, "2", rolling_out=True, release_runs=ONLY_QUICK)
         run(loop, 3, self.BUSY)
         release(loop, "2", rolling_out=False)
         # The old pods finish their runs for some minutes after the rollout.
@@ -258,7 +260,7 @@ class TestNewRelease:
     def test_two_releases_in_a_row_prove_nothing_either(self):
         loop, before = self.proven()
         for version in "23":
-            release(loop, version)
+            release(loop, version, release_runs=ONLY_QUICK)
             run(loop, 4, self.AFTER_BUSY)
         run(loop, 30, QUICK)
         assert pods(loop) == before
@@ -269,13 +271,70 @@ class TestNewRelease:
         run(loop, 30, QUICK)
         assert {each.settings.replicas for each in loop.decisions[-121:]} == {1}
 
-    @pytest.mark.parametrize(("signals", "minutes"), [(BUSY, 1), (RUNS, 13)], ids=["open runs", "completed runs"])
-    def test_its_own_runs_let_the_night_scale_in(self, signals, minutes):
+    @pytest.mark.parametrize(
+        ("signals", "own"),
+        [
+            (BUSY, ReleaseRuns(open_requests=8.0)),
+            (RUNS, ReleaseRuns(mean_seconds=8.0)),
+            (RUNS, ReleaseRuns(mean_seconds=0.3, buckets=((1.0, 0.97),))),
+            (QUICK | {"background_runs": 2.0}, ReleaseRuns(background_runs=1.0)),
+        ],
+        ids=["open runs", "completed runs", "beside quick requests", "model calls"],
+    )
+    @pytest.mark.parametrize("are_its_own", [True, False])
+    def test_only_its_own_runs_let_the_night_scale_in(self, signals, own, are_its_own):
+        loop, before = self.proven()
+        release(loop, "2", release_runs=own if are_its_own else NO_RUNS)
+        run(loop, 1, signals | {"pods_reporting": 2.0 * before})
+        run(loop, 20, QUICK)
+        assert pods(loop) == (1 if are_its_own else before)
+
+    def test_one_scrape_with_open_requests_of_its_own_is_no_proof(self):
+        loop, before = self.proven()
+        for open_requests in (8.0, 0.0) * 4:
+            release(loop, "2", release_runs=ReleaseRuns(open_requests=open_requests))
+            run(loop, 0.25, self.BUSY)
+        run(loop, 20, QUICK)
+        assert pods(loop) == before
+
+    def test_runs_that_the_checked_signals_do_not_confirm_are_no_proof(self):
         loop, _ = self.proven()
-        release(loop, "2")
-        run(loop, minutes, signals)
-        assert objectives(run(loop, 20, QUICK))[0] is True
+        release(loop, "2", release_runs=ReleaseRuns(mean_seconds=8.0))
+        run(loop, 2, self.BUSY | {"service_time": Health.INVALID})
+        assert not loop.state.has_seen_run
+
+    def test_the_old_proof_holds_until_a_pod_has_the_new_template(self):
+        loop, _ = self.proven()
+        release(loop, "2", is_template_unused=True, release_runs=NO_RUNS)
+        run(loop, 20, QUICK)
         assert pods(loop) == 1
+        run(loop, 20, self.BUSY)
+        before = pods(loop)
+        assert before > 1
+        release(loop, "2", is_template_unused=False, release_runs=ONLY_QUICK)
+        run(loop, 10, self.AFTER_BUSY)
+        run(loop, 20, QUICK)
+        assert pods(loop) == before
+
+    def test_the_pods_that_serve_after_an_aborted_release_prove_nothing_for_its_next_attempt(self):
+        loop, before = self.proven()
+        release(loop, "2", release_runs=ONLY_QUICK)
+        run(loop, 1, self.BUSY)
+        release(loop, "2", is_template_unused=True, release_runs=ReleaseRuns(mean_seconds=8.0))
+        run(loop, 1, self.BUSY)
+        assert loop.state.has_seen_run
+        release(loop, "2", is_template_unused=False, release_runs=ONLY_QUICK)
+        run(loop, 20, QUICK)
+        assert pods(loop) == before
+
+    @pytest.mark.parametrize("alone_since", [None, 0.0, START])
+    def test_a_release_that_0_8_0_has_stored_without_a_proof_still_needs_one(self, alone_since):
+        loop = adopt()
+        release(loop, "2", release_runs=ONLY_QUICK)
+        stored = {"version": 6, "decided_at": START, "settings": {"replicas": FOUND}, "kept_replicas": 5}
+        loop.state = stored_state.decode(stored | {"release": {"version": "2", "alone_since": alone_since}})
+        run(loop, 20, self.AFTER_BUSY)
+        assert pods(loop) == 5
 
     def test_pods_above_the_found_count_stay_until_the_proof(self):
         loop, before = self.proven(requests(6.0, 8.0), minimum=None)

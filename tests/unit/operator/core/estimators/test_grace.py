@@ -11,8 +11,7 @@ from agentscaler.core.estimators.removal.grace import granted_seconds
 from agentscaler.core.learn import build_context
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.policy import JobPolicy
-from agentscaler.core.model.state import ControllerState, Release
-from agentscaler.core.model.target import TerminatingPod
+from agentscaler.core.model.state import ControllerState
 from tests.support.core.worlds import POLICY, START, TARGET, Loop, observe, without_stabilization
 
 GATED = replace(TARGET, replicas=4, ready_replicas=4, grace_seconds=600.0, can_extend_grace=True)
@@ -74,12 +73,3 @@ def test_scale_in_waits_while_many_pods_terminate() -> None:
 
 def test_terminating_pods_do_not_delay_a_service_with_short_runs() -> None:
     assert scaled_in(run_seconds=5.0, terminating=3).settings.replicas < 4
-
-
-@pytest.mark.parametrize("is_current", [True, False])
-def test_only_a_terminating_pod_of_an_old_template_counts_as_an_earlier_release(is_current: bool) -> None:
-    pod = TerminatingPod("leaving", START, 3600.0, is_current=is_current)
-    target = replace(GATED, template="new", terminating_pods=(pod,))
-    state = ControllerState(release=Release("new", None))
-    ctx = build_context(POLICY, target, observe(pods_reporting=5.0), state, START)
-    assert (ctx.state.release.alone_since is not None) == is_current
