@@ -68,7 +68,7 @@ class Footprint:
     moments: Moments = Moments()
     """The samples to which the line is fitted: x is the runs per pod, and y the bytes per pod without its cache."""
     run_bytes: float = 0.0
-    """The last estimate of the memory per run, used while the load is too steady to measure it; 0 if unknown."""
+    """The memory per run, corrected for the lag of the readings; 0 if unknown. It stays while the load is steady."""
     excess_bytes: float = 0.0
     """How far the largest pod has been above the line, for example during one large run. It decays slowly."""
     response: MemoryResponse = MemoryResponse()
