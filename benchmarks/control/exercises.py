@@ -172,15 +172,15 @@ SLOW_GROWTH = Exercise(
 )
 LATE_SAMPLES = Exercise(
     "late-samples",
-    "runs of 2 s and 40 MB, memory sampled every 10 to 20 s, 60 s at 15 runs/s and 240 s at 4 runs/s",
+    "runs of 2 s and 40 MB, 60 s at 15 runs/s and 240 s at 4 runs/s",
     Profile(bursts(4, 15, 60), 2),
-    replace(_LARGE_RUNS, memory_sample_seconds=15),
+    _LARGE_RUNS,
 )
 LATE_SAMPLES_STEP = Exercise(
     "late-samples-step",
-    "runs of 5 s and 20 MB, memory sampled every 10 to 20 s, a burst from 3 to 9 runs/s",
+    "runs of 5 s and 20 MB, a burst from 3 to 9 runs/s",
     _LATE_BURST,
-    replace(service(AGENT.with_memory(BASE_MB, 20)), memory_sample_seconds=15),
+    service(AGENT.with_memory(BASE_MB, 20)),
 )
 LARGE_BASE = Exercise(
     "large-base",

@@ -8,6 +8,7 @@ from agentscaler_cli.simulate.engine.model import MemoryDistribution, Routing, S
 from benchmarks.control.bars import Bar
 from benchmarks.control.cells import Entry
 from benchmarks.control.population import CODING
+from benchmarks.control.scenarios import CADVISOR_SECONDS
 
 OURS = Entry("agentscaler", "agentscaler")
 FIXED_BREAKER = Entry("agentscaler, fixed breaker", "agentscaler-fixed-breaker")
@@ -44,15 +45,15 @@ class Part:
     """Whether the part appears in the summary table."""
 
 
-FROZEN = Variant()
-FREE = Variant(workers=Workers.FREE)
-HEAVY = Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY)
+FROZEN = Variant(memory_sample_seconds=CADVISOR_SECONDS)
+FREE = replace(FROZEN, workers=Workers.FREE)
+HEAVY = replace(FREE, memory=MemoryDistribution.HEAVY)
 
 PARTS = (
     Part(
         "random-free",
         "Random routing, free workers",
-        Variant(workers=Workers.FREE, routing=Routing.RANDOM),
+        replace(FREE, routing=Routing.RANDOM),
         (OURS, HPA_BY_HAND, HPA),
         Bar(cost=0.72),
         ("pair", "uncut"),
@@ -61,7 +62,7 @@ PARTS = (
     Part(
         "random-8",
         "Random routing, 8 workers",
-        Variant(routing=Routing.RANDOM),
+        replace(FROZEN, routing=Routing.RANDOM),
         (OURS, *HPA_TARGETS, KEDA, KPA),
         Bar(late_traces=2, rivals=tuple(entry.label for entry in HPA_TARGETS)),
         headline=True,
@@ -85,13 +86,6 @@ PARTS = (
 )
 MORE = (
     Part(
-        "random-sampled",
-        "Random routing, free workers, memory sampled every 10 to 20 s",
-        Variant(workers=Workers.FREE, routing=Routing.RANDOM, memory_sample_seconds=15),
-        (OURS,),
-        None,
-    ),
-    Part(
         "shared-8",
         "Shared queue, 8 workers",
         FROZEN,
@@ -103,7 +97,7 @@ MORE = (
     Part(
         "scrape-5s-8",
         "Shared queue, 8 workers, 5 s scrape interval",
-        Variant(scrape_seconds=5.0),
+        replace(FROZEN, scrape_seconds=5.0),
         (OURS, HPA),
         Bar(cost=1.42, target=1.24),
     ),
@@ -127,14 +121,14 @@ MORE = (
     Part(
         "startup-8",
         "Shared queue, 8 workers, log-normal startup",
-        Variant(startup=StartUp.LOGNORMAL),
+        replace(FROZEN, startup=StartUp.LOGNORMAL),
         (OURS, HPA, KPA),
         Bar(ramp_percent=1.5),
     ),
     Part(
         "outages-8",
         "Shared queue, 8 workers, provider outages",
-        Variant(outages=True),
+        replace(FROZEN, outages=True),
         (OURS, FIXED_BREAKER, HPA, KPA),
         Bar(ramp_percent=1.5, actions=False),
         outages=True,
@@ -143,7 +137,7 @@ MORE = (
     Part(
         "cache-free",
         "Shared queue, free workers, a cache in each pod",
-        Variant(workers=Workers.FREE, cache_bytes=256 * 2**20, sticky=True),
+        replace(FREE, cache_bytes=256 * 2**20, sticky=True),
         (OURS, HPA),
         Bar(),
         headline=True,
@@ -151,7 +145,7 @@ MORE = (
     Part(
         "rate-limit-free",
         "Shared queue, free workers, provider limit of 500 calls per minute",
-        Variant(workers=Workers.FREE, calls_per_minute=500),
+        replace(FREE, calls_per_minute=500),
         (OURS, HPA),
         None,
         headline=True,
@@ -159,7 +153,7 @@ MORE = (
     Part(
         "outages-free",
         "Shared queue, free workers, provider outages",
-        Variant(workers=Workers.FREE, outages=True),
+        replace(FREE, outages=True),
         (OURS, FIXED_BREAKER, HPA),
         Bar(actions=False),
         outages=True,
@@ -167,26 +161,30 @@ MORE = (
     Part(
         "startup-free",
         "Shared queue, free workers, log-normal startup",
-        Variant(workers=Workers.FREE, startup=StartUp.LOGNORMAL),
+        replace(FREE, startup=StartUp.LOGNORMAL),
         (OURS, HPA),
         Bar(),
     ),
     Part(
         "heavy-scrape-5s-free",
         "Shared queue, free workers, heavy memory, 5 s scrape interval",
-        Variant(workers=Workers.FREE, memory=MemoryDistribution.HEAVY, scrape_seconds=5.0),
+        replace(HEAVY, scrape_seconds=5.0),
         (OURS, HPA),
         Bar(),
     ),
     Part(
         "least-loaded-free",
         "Least-loaded routing, free workers",
-        Variant(workers=Workers.FREE, routing=Routing.LEAST_LOADED),
+        replace(FREE, routing=Routing.LEAST_LOADED),
         (OURS, HPA),
         Bar(),
     ),
     Part(
-        "least-loaded-8", "Least-loaded routing, 8 workers", Variant(routing=Routing.LEAST_LOADED), (OURS, HPA), Bar()
+        "least-loaded-8",
+        "Least-loaded routing, 8 workers",
+        replace(FROZEN, routing=Routing.LEAST_LOADED),
+        (OURS, HPA),
+        Bar(),
     ),
 )
 """The parts that only `--full` runs."""

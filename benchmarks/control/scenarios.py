@@ -22,6 +22,8 @@ from benchmarks.control.profiles import HOUR, Profile, bursts, drift, first_burs
 MAX_REPLICAS = 20
 LIMIT_MB = GIBIBYTE / MEGABYTE
 BASE_MB = 200.0
+CADVISOR_SECONDS = 15.0
+"""The mean interval at which cAdvisor samples memory. All simulated services have it, as those in a cluster do."""
 Parameters = tuple[tuple[str, float], ...]
 
 
@@ -86,7 +88,12 @@ AGENT = ServiceModel(cpu_limit_cores=inf, grace_seconds=600, timeout_seconds=60)
 def service(model: ServiceModel = AGENT) -> Variant:
     """Return an agent with a 1 GiB memory limit behind a plain Service."""
     return Variant(
-        workers=Workers.FREE, routing=Routing.RANDOM, memory_limit_bytes=GIBIBYTE, warm_up_seconds=300, model=model
+        workers=Workers.FREE,
+        routing=Routing.RANDOM,
+        memory_limit_bytes=GIBIBYTE,
+        warm_up_seconds=300,
+        memory_sample_seconds=CADVISOR_SECONDS,
+        model=model,
     )
 
 
@@ -282,8 +289,8 @@ _ALL = (
         "lagging-samples",
         "20 MB per run, sampled every 10 to 20 s, a burst from 3 to 9 runs/s",
         _BURST,
-        replace(_LARGE_RUNS, memory_sample_seconds=15),
-        Reference("sampled at each scrape", variant=_LARGE_RUNS),
+        _LARGE_RUNS,
+        Reference("sampled at each scrape", variant=replace(_LARGE_RUNS, memory_sample_seconds=0)),
     ),
     Scenario(
         "shared-dependency",

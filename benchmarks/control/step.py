@@ -8,11 +8,12 @@ import numpy as np
 
 from agentscaler_cli.simulate import policies
 from agentscaler_cli.simulate.engine import state
-from agentscaler_cli.simulate.engine.model import Variant, Workers
+from agentscaler_cli.simulate.engine.model import Workers
 from agentscaler_cli.simulate.run import Case, play, prepare
 from agentscaler_cli.simulate.traces import synthetic
 from benchmarks.control.bars import OURS, Line
 from benchmarks.control.loads import calls
+from benchmarks.control.plan import FROZEN
 
 STEP_AT = 1200.0
 LOOKED_AT_SECONDS = 1200.0
@@ -35,7 +36,7 @@ class Step:
 
 def _case(seed: int, workers: Workers, scrape_seconds: float = SCRAPES_SECONDS[0]) -> Case:
     trace = replace(synthetic.trace("step", seed=seed), name="step")
-    variant = Variant(workers=workers, scrape_seconds=scrape_seconds)
+    variant = replace(FROZEN, workers=workers, scrape_seconds=scrape_seconds)
     return prepare(trace, variant, seed, calls(), reference=False)
 
 
