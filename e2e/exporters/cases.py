@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 BUCKETS = [1, 3, 7.5, 15, 30, 60, 120]
@@ -33,6 +33,7 @@ class Case:
     is_native: bool = False
     """Whether Prometheus scrapes native histograms."""
     sees_429: bool = True
+    counts_429_as_run: bool = True
     counts_probes: bool = False
     times_failures: bool = True
     metric: str = ""
@@ -71,6 +72,16 @@ def shape(program: str, latency: tuple[float, float], *warnings: str, **more: An
     return Case(program, SHAPE, latency, (*warnings, UNKNOWN_LIBRARY), **more)
 
 
+LITELLM = Case(
+    "litellm",
+    "litellm",
+    (1, 2),
+    (ABANDONED,),
+    has_gauge=True,
+    sees_429=False,
+    counts_429_as_run=False,
+    times_failures=False,
+)
 CASES = {
     "opentelemetry": opentelemetry("http_server_request_duration_seconds"),
     "opentelemetry-old": opentelemetry("http_server_duration_milliseconds", is_stable=False),
@@ -115,8 +126,8 @@ CASES = {
     "django-buckets": Case(
         "django", "django-prometheus", (3, 7.5), (STOPS_EARLY,), {"PROMETHEUS_LATENCY_BUCKETS": BUCKETS}
     ),
-    "litellm": Case("litellm", "litellm", (1, 2), (ABANDONED,), times_failures=False),
-    "litellm-streams": Case("litellm", "litellm", (1, 2), (ABANDONED,), times_failures=False, routes=("POST /stream",)),
+    "litellm": LITELLM,
+    "litellm-streams": replace(LITELLM, routes=("POST /stream",)),
     "express": shape("express", (0.3, 1.5), ADD_BUCKETS, counts_probes=True),
     "express-paths": shape("express", (1, 3), options={"includePath": True, "buckets": BUCKETS}),
     "express-fixed": shape("express", (1, 3), options={"includeMethod": True, "buckets": BUCKETS}),

@@ -186,12 +186,13 @@ def test_exporter(results: Results, name: str) -> None:
     for warning, expected in zip(metrics.get("warnings", ()), case.warnings, strict=True):
         assert expected in warning
 
-    rate = RUN_RATE + PROBE_RATE * case.counts_probes + case.quick_rate
+    run_rate = RUN_RATE * (1.0 if case.counts_429_as_run else 0.9)
+    rate = run_rate + PROBE_RATE * case.counts_probes + case.quick_rate
     failed_rate = RUN_RATE * (0.3 if case.sees_429 else 0.2)
     assert values["requestRate60"] == pytest.approx(rate, rel=0.1)
-    assert values["errorRatio"] == pytest.approx(failed_rate / RUN_RATE, abs=0.03)
+    assert values["errorRatio"] == pytest.approx(failed_rate / run_rate, abs=0.03)
     mean_seconds = MEAN_SECONDS if case.times_failures else SUCCESS_SECONDS
-    assert values["serviceTime120"] == pytest.approx(mean_seconds * RUN_RATE / rate, rel=0.15)
+    assert values["serviceTime120"] == pytest.approx(mean_seconds * run_rate / rate, rel=0.15)
     assert signals["inFlight"].get("derived", False) is not case.has_gauge
     assert 1 <= values["inFlight"] <= 6
     if case.latency is None:

@@ -1,7 +1,9 @@
 """LiteLLM's real proxy, between a client and a mock provider that this process plays.
 
 `POST /run` and `POST /stream` send a chat completion through the proxy. Its message tells the provider what to do.
-Probes and scrapes are redirected to the proxy. The only argument is the proxy's program.
+`POST /limited` does so with a key that has a rate limit. Probes and scrapes are redirected to the proxy.
+
+The arguments are the proxy's program and, optionally, another configuration file.
 """
 
 import asyncio
@@ -21,13 +23,13 @@ from harness.process import Process, free_port
 PORT = int(os.environ["PORT"])
 PROXY_PORT = free_port()
 PROXY = f"http://127.0.0.1:{PROXY_PORT}"
-CONFIGURATION = Path(__file__).parents[2] / "agents/litellm/config.yaml"
+CONFIGURATION = sys.argv[2] if sys.argv[2:] else litellm.CONFIGURATION
 
 
 async def ask(request: web.Request) -> web.Response:
     message = {"role": "user", "content": json.dumps(dict(request.query))}
     body = {"model": "mock", "messages": [message], "stream": request.path == "/stream"}
-    headers = {"Authorization": f"Bearer {API_KEY}"}
+    headers = {"Authorization": f"Bearer {litellm.LIMITED_KEY if request.path == '/limited' else API_KEY}"}
     async with aiohttp.request("POST", f"{PROXY}/v1/chat/completions", json=body, headers=headers) as response:
         return web.Response(status=response.status, body=await response.read())
 
@@ -58,7 +60,8 @@ async def metrics(_: web.Request) -> web.Response:
 
 
 app = web.Application()
-app.add_routes([web.post("/run", ask), web.post("/stream", ask), web.post("/v1/chat/completions", answer)])
+app.add_routes([web.post(path, ask) for path in ("/run", "/stream", "/limited")])
+app.add_routes([web.post("/v1/chat/completions", answer)])
 app.add_routes([web.get("/health", health), web.get("/metrics", metrics)])
 command = [sys.argv[1], f"--config={CONFIGURATION}", "--host=127.0.0.1", f"--port={PROXY_PORT}"]
 variables = litellm.variables(f"http://127.0.0.1:{PORT}") | {"PORT": str(PROXY_PORT)}

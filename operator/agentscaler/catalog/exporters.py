@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Final
+
+from agentscaler.catalog.metrics import NEGATED, Metric, gauge
 
 FAILED_STATUS: Final = "5..|0|408|429|499"
 """The status codes of runs that failed for their client: server errors, no response, timeouts and refusals for load."""
@@ -41,8 +43,6 @@ class Exporter:
     """Completed requests by status. Empty if the histogram counts them."""
     gauges: tuple[str, ...] = ()
     """Requests in flight."""
-    gauge_has_only_runs: bool = False
-    """Whether the gauge is known to leave out probes and scrapes, even without a label for them."""
     plain_histogram: str = ""
     """A histogram without labels. It provides the latency if the buckets of the other end below the target."""
     scale: str | None = None
@@ -68,6 +68,8 @@ class Exporter:
     run_method: str = "POST"
     matchers: tuple[tuple[str, str], ...] = ()
     """What every input selects."""
+    counter_matchers: tuple[tuple[str, str], ...] = ()
+    """What only the counter selects. It then leaves out the requests that are no runs."""
 
     buckets_fix: str
     """How to add buckets. `{seconds}`, `{milliseconds}` and `{durations}` stand for bounds around the target."""
@@ -146,6 +148,15 @@ _OF_CALLS: Final = re.compile(
 """Part of a prefix that suggests the calls that a service makes."""
 LABELS_OF_CALLS: Final = ("provider", "model", "upstream", "peer", "server_address", "url")
 """The labels that suggest the same. They say where a request went."""
+
+_OF_LITELLM: Final = replace(gauge("litellm_in_flight_requests"), counts_scrape=True)
+# A job continues if its stream closes, or is on another pod. A call of the Assistants endpoint is no job, and before
+# September 2026 neither was a call of the API. Each of those is a POST request that stays open.
+_OF_LIBRECHAT: Final = replace(
+    gauge("generation_jobs_in_flight"), at_least=gauge("http_requests_in_flight", ("method", "POST"))
+)
+PRODUCT_GAUGES: Final[Mapping[str, Metric]] = {each.name: each for each in (_OF_LITELLM, _OF_LIBRECHAT)}
+"""How to read the gauges that only one product exports, by name. They need no label to keep scrapes out."""
 
 EXPORTERS: Final[tuple[Exporter, ...]] = (
     *_opentelemetry(
@@ -237,31 +248,28 @@ EXPORTERS: Final[tuple[Exporter, ...]] = (
         histograms=("litellm_request_total_latency_metric",),
         counters=("litellm_proxy_total_requests_metric_total",),
         identified_by=("status_code",),
-        # This gauge also counts probes and the scrape that reads it, so it is never 0, and is no input.
-        marker="litellm_in_flight_requests",
+        gauges=(_OF_LITELLM.name,),
+        marker=_OF_LITELLM.name,
         status_label="status_code",
-        failed=f"~{FAILED_STATUS}|None",  # LiteLLM records that for an exception without a status.
+        failed="~5..|0|408|499|None",  # LiteLLM records the last for an exception without a status.
+        # The rate limit of a key or of a provider refuses a call at once, however many pods there are.
+        counter_matchers=(("status_code", f"{NEGATED}429"),),
         buckets_fix="Set litellm_settings.prometheus_latency_buckets to [{seconds}].",
         blind_spot="LiteLLM records a request that its client abandons as status 200, so the error rate can be too "
-        "low. To count such requests as failures, add spec.gate.",
+        "low. To count such requests as failures, add spec.gate. Calls that a rate limit refuses are not counted.",
     ),
     Exporter(
         name="librechat",
         histograms=("sse_stream_duration_seconds",),
-        # A POST request starts a job and returns. The job continues if its stream closes, or is on another pod.
-        gauges=("generation_jobs_in_flight",),
-        gauge_has_only_runs=True,
+        gauges=(_OF_LIBRECHAT.name,),
         identified_by=None,
-        marker="generation_jobs_in_flight",
+        marker=_OF_LIBRECHAT.name,
         hides_shape=True,
         status_label="status",
         failed="~5..",  # 499 only means that a user has left the page.
-        # Streams over POST are no jobs, so they must not pass as proof that the gauge shows the work. The empty
-        # alternative selects the gauge, which has no method.
-        matchers=(("method", "~GET|"),),
         buckets_fix="LibreChat's buckets are fixed, so choose a lower target.",
-        blind_spot="LibreChat's metrics show only the chats of its web interface, and record a failed answer as status "
-        "200. If clients also use its Assistants endpoint or its OpenAI-compatible API, add spec.gate with providers.",
+        blind_spot="LibreChat records a failed answer as status 200, so the error rate can be too low. The latency "
+        "covers only streams, so it omits the calls of its API that do not stream.",
     ),
     _SHAPE,
     *_opentelemetry(

@@ -37,6 +37,10 @@ class Metric:
     """Whether the series appears only with the first run. A pod without it is then idle, not unknown."""
     shared: bool = False
     """Whether every pod reports the same value, that of the whole service."""
+    counts_scrape: bool = False
+    """Whether a gauge can include the scrape that reads it. One is then subtracted, unless it has recently been 0."""
+    at_least: Metric | None = None
+    """A gauge of partly the same runs. Their sum would count those twice, so the higher one applies in each pod."""
 
 
 def counter(name: str, *matchers: tuple[str, str]) -> Metric:

@@ -9,7 +9,15 @@ from math import floor
 from typing import Final, Literal
 
 from agentscaler.api.signals import Override
-from agentscaler.catalog.exporters import EXPORTERS, LABELS_OF_CALLS, PATH_LABELS, SHAPE, Exporter, with_prefixes
+from agentscaler.catalog.exporters import (
+    EXPORTERS,
+    LABELS_OF_CALLS,
+    PATH_LABELS,
+    PRODUCT_GAUGES,
+    SHAPE,
+    Exporter,
+    with_prefixes,
+)
 from agentscaler.catalog.inventory import BESIDE_POSTS, Inventory, Timings
 from agentscaler.catalog.metrics import NEGATED
 from agentscaler.core.model.runs import quick_seconds
@@ -157,7 +165,7 @@ class _Mapper:
         succeeded = {exporter.status_label: exporter.succeeded} if has_status else {}
         kind = "Histogram" if self._counter == self._histogram else "Counter"
         inputs = {
-            "requests": self._input(self._counter, kind, {}),
+            "requests": self._input(self._counter, kind, dict(exporter.counter_matchers)),
             "failedRequests": self._input(self._counter, kind, {exporter.status_label: exporter.failed}),
             "duration": self._input(self._histogram, "Histogram", {}, exporter.scale),
             "latency": self._input(latency, "Histogram", succeeded, exporter.scale),
@@ -226,9 +234,7 @@ class _Mapper:
 
     def _gauge_may_count_scrapes(self) -> bool:
         """Return whether the gauge may include the scrape that reads it. An idle pod would then seem to have a run."""
-        if self._exporter.gauge_has_only_runs:
-            return False
-        if self._gauge in {"", self._known.trusted_gauge} or self._without_probes(self._gauge):
+        if self._gauge in {"", self._known.trusted_gauge, *PRODUCT_GAUGES} or self._without_probes(self._gauge):
             return False
         return self._inventory.lowest_values.get(self._gauge) != 0
 

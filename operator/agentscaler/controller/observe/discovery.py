@@ -42,7 +42,7 @@ MAX_LOOKS_PER_PASS: Final = 10
 """Limit on the objects that are looked at together. After an upgrade of the operator, all may be due."""
 PATIENCE_SECONDS: Final = 0.5
 """How long a pass waits for these queries. A later result appears in the object's next pass."""
-RULES_VERSION: Final = 3
+RULES_VERSION: Final = 4
 """Raise it if the mappings that an earlier version of the operator has confirmed must be checked again."""
 MAX_WARNING_LENGTH: Final = 1024
 """The characters of a warning that the status schema accepts."""

@@ -28,6 +28,7 @@ from agentscaler.signals.evaluation.derived import running_work
 from agentscaler.signals.evaluation.readings import Reading
 from agentscaler.signals.query.cross_checks import (
     CHECKED_SECONDS,
+    FIRST_RUNS,
     IN_FLIGHT_FLOOR,
     JUMPING_PODS,
     NEW_SERIES,
@@ -152,7 +153,8 @@ def _leaks(signals: Mapping[S, Signal], evidence: Evidence) -> bool:
     seconds = _value(signals, S.SERVICE_TIME) or 0.0
     recent_rate = _value(signals, S.REQUEST_RATE_60) or 0.0
     lasting_rate = _value(signals, S.REQUEST_RATE_600) or 0.0
-    explained = max(recent_rate, lasting_rate) * seconds
+    uncounted_rate = (evidence.row(FIRST_RUNS, like=S.REQUEST_RATE_600) or 0.0) / CHECKED_SECONDS
+    explained = (max(recent_rate, lasting_rate) + uncounted_rate) * seconds
     if evidence.was_leaking:
         return floor > explained + LEAK_RUNS
     completed = _completed_runs(signals)

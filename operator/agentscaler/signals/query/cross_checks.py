@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
-from agentscaler.catalog.exporters import EXPORTERS
+from agentscaler.catalog.exporters import EXPORTERS, PATH_LABELS
 from agentscaler.catalog.metrics import NEGATED, Metric, MetricKind, Metrics, counter, gauge
 from agentscaler.core.model.observation import RATE_SECONDS
 from agentscaler.signals.query.item import Item, along
@@ -20,6 +20,8 @@ OTHER_WORK: Final = "otherWork"
 """Row with the mean number of open requests whose method is not that of runs."""
 NEW_SERIES: Final = "newSeries"
 """Row with the series of runs that have appeared in the last `CHECKED_SECONDS`, in pods that have many new ones."""
+FIRST_RUNS: Final = "firstRuns"
+"""Row with the completed runs of the last `CHECKED_SECONDS` that no rate counts, because each began a series."""
 OTHER_WORK_SECONDS: Final = 300
 """The window of `OTHER_WORK`. It is that of the rate with which the row is compared."""
 MANY_SERIES: Final = 10
@@ -36,6 +38,7 @@ FEW_RUNS: Final = 3
 """A restarted process can complete this many runs before its first scrape, whatever it completed before."""
 _METHOD_LABELS: Final = frozenset(each.method_label for each in EXPORTERS)
 """The labels in which the known exporters record a request's method."""
+_ROUTE_LABELS: Final = _METHOD_LABELS | set(PATH_LABELS)
 _PROCESS_START: Final = gauge("process_start_time_seconds")
 """The Unix time at which the scraped process started. Most exporters have it."""
 
@@ -78,13 +81,16 @@ def unseen_runs(m: Metrics, d: Dialect) -> list[Item]:
 
     The mapping assumes the method of runs. And `rate` misses the first run of each series, which is every run if a
     label has a new value for each request.
+
+    A histogram without a method and a path has other reasons for new series, such as one for each API key. The runs
+    that `rate` counts are then a fair sample. If a gauge shows the load, only the completions are too low.
     """
     if m.duration is None:
         return []
+    if m.in_flight and m.requests and _ROUTE_LABELS.isdisjoint(dict(m.duration.matchers)):
+        return [Item(FIRST_RUNS, frozenset({"requests"}), d.per_object("sum", _new_series(m.requests, d)))]
     fields = frozenset({"duration"})
-    ended_runs = counter(f"{m.duration.name}_count", *m.duration.matchers)
-    new_series = d.per_pod(f"({d.value(ended_runs)} unless {d.earlier(ended_runs, CHECKED_SECONDS)})", within="count")
-    items = [Item(NEW_SERIES, fields, d.per_object("sum", f"({new_series} >= {MANY_SERIES})"))]
+    items = [Item(NEW_SERIES, fields, d.per_object("sum", f"({_new_series(m.duration, d)} >= {MANY_SERIES})"))]
     other_methods = tuple(
         (label, NEGATED + value.removeprefix("~") if label in _METHOD_LABELS else value)
         for label, value in m.duration.matchers
@@ -93,6 +99,12 @@ def unseen_runs(m: Metrics, d: Dialect) -> list[Item]:
         work = d.histogram_part(replace(m.duration, matchers=other_methods), "sum", d.server.window(OTHER_WORK_SECONDS))
         items.append(Item(OTHER_WORK, fields, d.per_object("sum", d.per_pod(work))))
     return items
+
+
+def _new_series(metric: Metric, d: Dialect) -> str:
+    """Return how many series of a counter or a histogram have appeared in each pod in the last `CHECKED_SECONDS`."""
+    counts = counter(f"{metric.name}_count", *metric.matchers) if metric.kind is MetricKind.HISTOGRAM else metric
+    return d.per_pod(f"({d.value(counts)} unless {d.earlier(counts, CHECKED_SECONDS)})", within="count")
 
 
 def _refusals(d: Dialect) -> str:

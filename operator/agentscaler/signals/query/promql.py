@@ -41,6 +41,8 @@ The hash is a 32-bit number whose ten digits are encoded as `[4-9bcdf]`. The ran
 3. Pods of a Job, DaemonSet or StatefulSet named `<name>-something` therefore do not match. One hash in 400,000 has
 fewer than five digits. Those are not matched, because short words such as `db` and `cdc` are common in Job names.
 """
+ZERO_RECALL_SECONDS: Final = 600
+"""A gauge that has been 0 within this time does not count its scrape, for example because another port serves it."""
 _OF_ANY_PROCESS = "(container|go|process|python|dotnet|scrape|kube|promhttp|net_conntrack)_.*|up"
 _NO_POD = "-"
 """Matches no valid pod name. An empty expression would match the series without a pod label."""
@@ -128,6 +130,10 @@ class Dialect:
         """The list of the labels that identify a pod."""
         return f"{as_label(self.server.namespace_label)},{as_label(self.server.pod_label)}"
 
+    @property
+    def _target_labels(self) -> str:
+        return f"{self.pod_labels},agent_deployment,{','.join(map(as_label, self.server.scrape_labels))}"
+
     def container_window(self, seconds: int) -> int:
         """Return the window to use instead of `seconds` for a rate of container metrics."""
         return rate_window(seconds, max(self.server.interval_seconds, self.kubelet_interval_seconds))
@@ -188,19 +194,14 @@ class Dialect:
             across: Aggregation over the scrapes of one pod. Two jobs or two HA replicas must not count it twice.
             keep: Another label to keep, for example `le`.
         """
-        names = self.server
         kept = f",{keep}" if keep else ""
-        targets = ",".join(as_label(label) for label in names.scrape_labels)
-        namespace, pod = as_label(names.namespace_label), as_label(names.pod_label)
-        inner = f"{within} by ({namespace},{pod},agent_deployment,{targets}{kept})({vector})"
-        return f"{across} by ({namespace},{pod},{OBJECT}{kept})({self.with_object(inner)})"
+        inner = f"{within} by ({self._target_labels}{kept})({vector})"
+        return f"{across} by ({self.pod_labels},{OBJECT}{kept})({self.with_object(inner)})"
 
     def merged(self, vector: str, across: str = "max", keep: str = "") -> str:
         """Aggregate as `per_pod` does, but without the object's label, which is costly to add to many series."""
         kept = f",{keep}" if keep else ""
-        targets = ",".join(as_label(label) for label in self.server.scrape_labels)
-        pod = self.pod_labels
-        return f"{across} by ({pod},agent_deployment{kept})(sum by ({pod},agent_deployment,{targets}{kept})({vector}))"
+        return f"{across} by ({self.pod_labels},agent_deployment{kept})(sum by ({self._target_labels}{kept})({vector}))"
 
     def with_object(self, vector: str) -> str:
         """Label the series of each pod with its workload."""
@@ -235,7 +236,7 @@ class Dialect:
 
     def lowest(self, metric: Metric, window: int) -> str:
         """Return the lowest value of a gauge over the window."""
-        return _scaled(metric, self.over("min_over_time", metric, window))
+        return self._gauge(metric, lambda one: self.over("min_over_time", one, window))
 
     def rate(self, metric: Metric, window: int) -> str:
         """Return the rate of a counter, the observation rate of a histogram, or the mean of a gauge over the window."""
@@ -301,18 +302,26 @@ class Dialect:
 
     def value(self, metric: Metric) -> str:
         """Return the last value of a gauge."""
-        return _scaled(metric, _spelled(metric, self.select))
+        return self._gauge(metric, self.select)
 
     def earlier(self, metric: Metric, seconds: int) -> str:
         """Return the value that a gauge had some seconds ago."""
-        return _scaled(metric, _spelled(metric, lambda one: f"{self.select(one)} offset {seconds}s"))
+        return self._gauge(metric, lambda one: f"{self.select(one)} offset {seconds}s")
 
     def fresh(self, metric: Metric, within_seconds: float) -> str:
         """Return the last value of a gauge if its sample is recent enough at the evaluation time."""
         young = f"> time() - {within_seconds:g}"
-        return _scaled(
-            metric, _spelled(metric, lambda one: f"({self.select(one)} and (timestamp({self.select(one)}) {young}))")
-        )
+        return self._gauge(metric, lambda one: f"({self.select(one)} and (timestamp({self.select(one)}) {young}))")
+
+    def _gauge(self, metric: Metric, read: Callable[[Metric], str]) -> str:
+        """Return what a gauge stands for. `read` builds the raw value of one metric."""
+        value = _spelled(metric, read)
+        if metric.counts_scrape:
+            value = f"({value} - ({self.over('min_over_time', metric, ZERO_RECALL_SECONDS)} > bool 0))"
+        if metric.at_least:
+            own, other = (f"sum by ({self._target_labels})({each})" for each in (value, read(metric.at_least)))
+            value = f"(({other} > {own}) or {own})"
+        return _scaled(metric, value)
 
     def sample_time(self, metric: Metric) -> str:
         """Return the Unix time of each series' last sample. `timestamp` gives that only for a bare selector."""

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from typing import Final
 
 from agentscaler.api import signals as api
 from agentscaler.api.signals import OVERRIDABLE, Signals
+from agentscaler.catalog.exporters import PRODUCT_GAUGES
 from agentscaler.catalog.metrics import Metric, MetricKind
 from agentscaler.core.model.observation import SignalName
 
@@ -94,11 +95,11 @@ def metric_of(name: str, override: api.Override) -> Metric:
 
     Most exporters create a labeled gauge with the first run, so a scraped pod without it has no runs.
     """
-    return Metric(
-        override.metric,
-        MetricKind(override.kind),
-        tuple(sorted((override.matchers or {}).items())),
-        1.0 if override.scale is None else float(override.scale),
+    known = PRODUCT_GAUGES.get(override.metric) if name == "inFlight" else None
+    return replace(
+        known or Metric(override.metric, MetricKind(override.kind)),
+        matchers=tuple(sorted((override.matchers or {}).items())),
+        scale=1.0 if override.scale is None else float(override.scale),
         late=name == "inFlight",
     )
 

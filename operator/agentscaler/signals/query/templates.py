@@ -109,7 +109,7 @@ def load(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
             reporting = d.per_object("sum", scrapes.answering(d))
             items = [replace(each, promql=reporting) if each.row == S.PODS_REPORTING else each for each in items]
         for window in sorted({*wanted.windows, BUCKET_WINDOW_SECONDS}):
-            least = d.per_pod(d.over("min_over_time", m.in_flight, window))
+            least = d.per_pod(d.lowest(m.in_flight, window))
             items.append(Item(window_row("busy", window), items[0].fields, f"({d.per_object('max', least)} > 0)"))
     return items + single(m, d, _of("waiting"), d.value) + arrivals.rates(m, d)
 

@@ -7,25 +7,24 @@ from dataclasses import dataclass, replace
 
 import pytest
 
-from agentscaler.api.signals import Override, Signals
+from agentscaler.api.signals import Override
 from agentscaler.api.spec import parse_spec
 from agentscaler.catalog.exporters import SHAPE
-from agentscaler.controller.resolve import REQUIRED
 from agentscaler.core.model.observation import SignalName as S
 from agentscaler.frameworks.recognition import Recognition, recognize
 from agentscaler.frameworks.unmatched import unmatched
-from agentscaler.policy.mapping import METRICS_ONLY, FoundMetrics, with_metrics
+from agentscaler.policy.mapping import FoundMetrics, with_metrics
 from agentscaler.signals.query.plan import MAX_QUERIES
-from agentscaler.signals.query.request import SignalRequest, metric_of, overrides_of
+from agentscaler.signals.query.request import metric_of, overrides_of
 from harness.prometheus import backfilled
 from tests.support.api.corpus import owned
 from tests.support.signals import exporters
 from tests.support.signals.exporters import Requests
+from tests.support.signals.recognized import TARGET_SECONDS, mapped
 from tests.support.signals.stage import NOW, collector, pod_name, request
 
 pytestmark = [pytest.mark.varies, pytest.mark.xdist_group("servers")]
 
-TARGET_SECONDS = 30.0
 SCRAPE_SECONDS = 15
 TRAFFIC = (
     Requests("POST", "/run", 200, 4.0, 1.6),
@@ -77,8 +76,8 @@ CASES = {
         exporters.go_middleware, SHAPE, ("until it has been 0", UNKNOWN_LIBRARY), latency=OF_ALL_RUNS
     ),
     "starlette": Case(exporters.starlette, SHAPE, (UNKNOWN_LIBRARY,)),
-    "litellm": Case(exporters.litellm, "litellm", ("that its client abandons",), in_flight=8.0),
-    "librechat": Case(exporters.librechat, "librechat", ("only the chats",), errors=0, latency=8.75, in_flight=GAUGE),
+    "litellm": Case(exporters.litellm, "litellm", ("that its client abandons",), 1.8, 1 / 9, in_flight=GAUGE),
+    "librechat": Case(exporters.librechat, "librechat", ("failed answer",), errors=0, latency=8.75, in_flight=GAUGE),
     "istio": Case(exporters.istio, "istio"),
     "linkerd": Case(exporters.linkerd, "linkerd", ("only until its headers",)),
     "flask-in-istio": Case(
@@ -116,11 +115,6 @@ async def recognized(url: str, *names: str) -> list[Recognition]:
     inventories = [await signals.inventory(each, NOW) for each in requests]
     await signals.close()
     return [recognize(each, TARGET_SECONDS) for each in inventories]
-
-
-def mapped(workload: str, found: Recognition) -> SignalRequest:
-    overrides = overrides_of(Signals(overrides=dict(found.inputs)))
-    return request(workload, preset=METRICS_ONLY, overrides=overrides, has_builtin_overrides=True, required=REQUIRED)
 
 
 @pytest.mark.parametrize("name", CASES)

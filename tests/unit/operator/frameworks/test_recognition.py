@@ -83,8 +83,8 @@ LIBRECHAT = series_of({TIMER: "method path status", "http_requests_in_flight": "
 
 
 @pytest.mark.parametrize("target_seconds", [None, TARGET_SECONDS])
-@pytest.mark.parametrize(("stream_methods", "has_runs"), [((), False), (("POST",), False), (("GET", "POST"), True)])
-def test_the_load_of_librechat_is_its_jobs_and_only_their_streams_are_runs(
+@pytest.mark.parametrize(("stream_methods", "has_runs"), [((), False), (("POST",), True), (("GET",), True)])
+def test_the_load_of_librechat_is_its_jobs_and_only_its_streams_are_runs(
     target_seconds: float | None, stream_methods: tuple[str, ...], has_runs: bool
 ) -> None:
     streams = tuple({"method": method, "status": "200"} for method in stream_methods)
@@ -93,10 +93,10 @@ def test_the_load_of_librechat_is_its_jobs_and_only_their_streams_are_runs(
     assert (found.exporter.name, found.inputs["inFlight"].metric, found.has_runs) == ("librechat", JOBS, has_runs)
 
 
-def test_litellm_is_recognized_before_its_first_request_and_its_gauge_of_scrapes_is_not_read() -> None:
+def test_litellm_is_recognized_before_its_first_request_and_its_gauge_is_read() -> None:
     found = recognize(Inventory(series_of({"litellm_in_flight_requests": ""})), TARGET_SECONDS)
     assert (found.exporter.name, found.has_runs) == ("litellm", False)
-    assert "inFlight" not in found.inputs
+    assert (found.inputs["inFlight"].metric, found.is_provisional) == ("litellm_in_flight_requests", False)
 
 
 def test_a_client_that_leaves_spring_webflux_is_a_failure() -> None:
