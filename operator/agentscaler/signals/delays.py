@@ -115,8 +115,9 @@ class IngestionDelays:
     def qualified(self, request: SignalRequest, seen: Observation, delay_seconds: int) -> Observation:
         """Turn the signals into lower bounds if their windows lack the newest samples of every pod.
 
-        That happens while a new or longer delay has not been measured yet, and if it is too long to follow. A lower
-        bound removes no capacity, and the return to the true rate does not look like a burst.
+        That happens if a delay is too long to follow. For pods that count their arrivals, it is also noticed while a
+        new or longer delay has not been measured yet. A lower bound removes no capacity, and the return to the true
+        rate does not look like a burst.
 
         Args:
             request: The object.

@@ -231,7 +231,7 @@ class Dialect:
         return _spelled(metric, lambda one: f"{function}({self.select(one, suffix)}[{window}s])")
 
     def samples(self, metric: Metric, window: int, offset_seconds: int) -> str:
-        """Return the number of samples that each series of a gauge has in a window that ended some seconds ago."""
+        """Return the number of samples that each series has in a window that ended some seconds ago."""
         return _spelled(metric, lambda one: f"count_over_time({self.select(one)}[{window}s] offset {offset_seconds}s)")
 
     def lowest(self, metric: Metric, window: int) -> str:

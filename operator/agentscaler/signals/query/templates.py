@@ -30,7 +30,7 @@ JOBS: Final = "scrapes"
 COPIES: Final = "copies"
 """Row that exists if one target has several `up` series: a label that the operator does not know duplicates them."""
 LOAD_GAP: Final = "loadGap"
-"""Row with an upper bound for the seconds between two samples of the in-flight gauge."""
+"""Row with an upper bound for the seconds between two samples of the arrivals, which are scraped with the load."""
 LOAD_GAP_SECONDS: Final = 60
 """The window in which those samples are counted. It ends as many seconds ago, so that late samples have arrived."""
 LATENCY_BOUND: Final = "latencyBound"
@@ -180,8 +180,8 @@ def targets(m: Metrics, d: Dialect, wanted: Wanted) -> list[Item]:
             Item("newest", nothing, d.per_object("max", times)),
             Item(JOBS, nothing, f"({d.per_object('max', jobs)} > 1)"),
         ]
-    if m.in_flight:
-        samples = d.per_pod(d.samples(m.in_flight, LOAD_GAP_SECONDS, LOAD_GAP_SECONDS), within="max")
+    if m.arrivals:
+        samples = d.per_pod(d.samples(m.arrivals, LOAD_GAP_SECONDS, LOAD_GAP_SECONDS), within="max")
         items.append(Item(LOAD_GAP, nothing, f"({LOAD_GAP_SECONDS} / (({d.per_object('max', samples)} > 1) - 1))"))
     return items
 
