@@ -98,6 +98,15 @@ def test_memory_of_runs_that_have_just_ended_is_no_large_run(large_run_mib: int,
     assert loop.state.footprint.excess_bytes / MEBIBYTE == pytest.approx(excess_mib, abs=15)
 
 
+def test_a_dip_of_the_runs_above_the_objective_does_not_raise_the_slope() -> None:
+    """The objective allows 819 MiB. The last reading is from before the dip, and would give 3.3 MiB for each run."""
+    loop = one_pod()
+    for runs in (10, 15, 20) * 10:
+        report(loop, runs, 800 + 2 * runs)
+    report(loop, 12, 800 + 2 * 20)
+    assert line_in_mib(loop).run == pytest.approx(2, rel=0.1)
+
+
 @pytest.mark.parametrize("seed", seed_cases(2))
 def test_a_large_base_with_late_readings_gets_no_needless_pods(seed: int) -> None:
     """Runs may use a third of the 224 MiB above the base. That is 7 runs in a pod, so 30 runs need about 7 pods."""
