@@ -62,6 +62,7 @@ def _reasons() -> Iterator[str]:
 def _events() -> Iterator[tuple[str, ...]]:
     yield "Normal", "`Tune`", "That of the decision", "A decision changes the replica count or another setting."
     yield "Warning", "`Restore`", _link(Reason.RESTORED), "The operator reverts a change to an object that it manages."
+    yield "Warning", "`BackUp`", _link(Reason.FLOOR_NOT_SAVED), "The operator cannot write its copy of the floor."
     yield "Warning", "`Release`", _link(Reason.GATE_UNMANAGED), "A gate outlasts its AgentDeployment."
     for status in dict.fromkeys(WARNING_STATUS.values()):
         *kinds, last = (_link(kind) for kind, bad in WARNING_STATUS.items() if bad == status)

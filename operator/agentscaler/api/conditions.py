@@ -184,6 +184,9 @@ class Reason(StrEnum):
     RESTORED = "Restored"
     """Warning event. Another client changed the pod template or the settings ConfigMap that the operator manages, and
     the operator reverted the change. Make the change in the AgentDeployment instead."""
+    FLOOR_NOT_SAVED = "FloorNotSaved"
+    """Warning event. The operator cannot write the ConfigMap `NAME-floor`. Scaling continues, but the floor is lost if
+    the AgentDeployment is restored or created again. Correct the cause that the event names."""
     GATE_UNMANAGED = "GateUnmanaged"
     """Warning event on an adopted workload. Its AgentDeployment was deleted, but its gate keeps the last concurrency
     limit. Deploy the workload without the gate, or recreate the AgentDeployment."""

@@ -278,6 +278,7 @@ class Loop:
         if outcome.scales_in:
             problem = await reporter.announce_scale_in(tracked, inputs, decisions.announce(inputs, outcome))
             outcome = outcome if problem is None else actuator.cancel_scaling(outcome, problem)
+        outcome = await actuator.back_up(inputs, outcome, progress)
 
         # Queries and writes can have taken many seconds, and the write's precondition covers only the workload.
         if outcome.scale_to is not None and (observer.has_new_rival(inputs) or self._scheduler.is_outdated(tracked)):
@@ -286,7 +287,6 @@ class Loop:
         outcome = await actuator.stand_by(inputs, outcome, progress)
         outcome = await actuator.refresh(inputs, outcome, progress)
         outcome = await actuator.protect(inputs, outcome, progress)
-        outcome = await actuator.back_up(inputs, outcome)
 
         outcome = decisions.commit(inputs, outcome)
         outcome = await reporter.report(tracked, inputs, outcome)

@@ -163,10 +163,18 @@ class StatusProgress:
         return self.metrics_missing_since is not None and now - self.metrics_missing_since < REPORT_AFTER_SECONDS
 
 
+@dataclass(slots=True)
+class FloorProgress:
+    """The last write of the floor's copy, until the cache shows it."""
+
+    attempt: Mapping[str, Any] | None = None
+    attempted_at: float = 0.0
+
+
 class WriteProgress:
     """The states of all writers of one object. A stage passes each writer only its own."""
 
-    __slots__ = ("own", "peers", "protection", "scale", "settings", "sleep", "status", "template")
+    __slots__ = ("floor", "own", "peers", "protection", "scale", "settings", "sleep", "status", "template")
 
     def __init__(self) -> None:
         self.own = OwnWrites()
@@ -175,6 +183,7 @@ class WriteProgress:
         self.template = TemplateProgress(self.own)
         self.scale = ScaleProgress(self.own)
         self.sleep = SleepState(self.own)
+        self.floor = FloorProgress()
         self.protection = ProtectionProgress()
         self.status = StatusProgress()
 

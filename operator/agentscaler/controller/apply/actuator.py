@@ -3,14 +3,14 @@
 1. The peer Service, if gates share their queue, and the ConfigMap, so that starting pods find both.
 2. The Deployment, if it comes from `spec.template`: create, update or restart it.
 3. The deletion costs that select the pods of a scale-in.
-4. The label of a Deployment that goes to sleep, the deletion of pods that get a longer grace period, the replica
+4. The copy of the floor, so that a later operator can tell it from the replica count.
+5. The label of a Deployment that goes to sleep, the deletion of pods that get a longer grace period, the replica
    count, and then the standby.
-5. The pod annotation that makes running pods see the settings within a second, and hints that changed on their own.
-6. The marks that protect busy pods from node autoscalers, and their PodDisruptionBudget.
-7. The copy of the floor, for backups.
+6. The pod annotation that makes running pods see the settings within a second, and hints that changed on their own.
+7. The marks that protect busy pods from node autoscalers, and their PodDisruptionBudget.
 
-`configure` performs steps 1 and 2, `prepare_scaling` step 3, `scale` and `stand_by` step 4, `refresh` step 5,
-`protect` step 6 and `back_up` step 7. Step 5 takes one write for each pod, so a scale-out does not wait for it.
+`configure` performs steps 1 and 2, `prepare_scaling` step 3, `back_up` step 4, `scale` and `stand_by` step 5, `refresh`
+step 6 and `protect` step 7. Step 6 takes one write for each pod, so a scale-out does not wait for it.
 """
 
 from __future__ import annotations
@@ -83,6 +83,10 @@ class Actuator:
             return self.cancel_scaling(outcome, problem)
         return replace(outcome, scale_to=wanted)
 
+    async def back_up(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
+        """Update the copy of the floor after a new decision."""
+        return await back_up_floor(self._api, inputs, outcome, progress.floor)
+
     @staticmethod
     def cancel_scaling(outcome: Outcome, problem: Problem) -> Outcome:
         """Give up the prepared replica count because of a problem."""
@@ -136,12 +140,6 @@ class Actuator:
             return outcome
         writes = (*outcome.writes, "protection") if written else outcome.writes
         return replace(outcome, writes=writes, events=(*outcome.events, *events))
-
-    async def back_up(self, inputs: Inputs, outcome: Outcome) -> Outcome:
-        """Update the copy of the floor after a new decision."""
-        if inputs.is_new_decision and await back_up_floor(self._api, inputs, outcome.replicas):
-            return replace(outcome, writes=(*outcome.writes, "floor"))
-        return outcome
 
     async def _wake_if_blocked(self, inputs: Inputs, outcome: Outcome, progress: WriteProgress) -> Outcome:
         """Start a pod of a sleeping service that gets no decisions until the user acts, so no request would wake it."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -24,7 +25,7 @@ from agentscaler.core.model.settings import SettingName, without
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.core.restore import restore
-from agentscaler.kube.manifests.owned_objects import FOUND_KEY
+from agentscaler.kube.manifests.owned_objects import FOUND_KEY, KEPT_KEY
 from agentscaler.kube.manifests.template_identity import stated_job_seconds
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.live_state_parser import grace_seconds, integer, limits
@@ -55,7 +56,9 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
         # A busy operator postpones the first status, so spec.replicas may have been raised before it was recorded.
         state = replace(state, manual_replicas=target.replicas)
     if not state.decided_at:
-        state = replace(state, found_replicas=_backed_up_floor(live, target))
+        counts = _backed_up_floor(record, live, target)
+        found = integer(counts.get(FOUND_KEY))
+        state = replace(state, found_replicas=found, kept_replicas=integer(counts.get(KEPT_KEY)))
     if settings is not None:
         # Use the last requested replica count. A different live count means that someone else has changed it.
         requested = state.settings.replicas if state.settings is not None else target.replicas
@@ -63,12 +66,18 @@ def restore_state(tracked: TrackedObject, live: LiveState, history: tuple[Observ
     tracked.state = restore(resolved.policy, target, history, state, applied=settings)
 
 
-def _backed_up_floor(live: LiveState, target: Target) -> int | None:
-    """Return the found replicas from before a restore, unless someone has chosen another count since then."""
-    is_scaled_by_others = target.sized_through_scale and not target.sized_by_us
-    if live.floor_copy is None or is_scaled_by_others:
-        return None
-    return integer(live.floor_copy.data.get(FOUND_KEY))
+def _backed_up_floor(record: AgentDeploymentRecord, live: LiveState, target: Target) -> Mapping[str, str]:
+    """Return the data of the floor's copy, unless someone else has chosen the replica count since it was written."""
+    if live.workload is None:
+        return {}
+    is_ours = target.sized_by_us or target.put_to_sleep
+    for copy in filter(None, (live.floor_copy, live.predecessor_floor_copy)):
+        if copy.owner == live.workload.uid:
+            return copy.data if is_ours else {}
+        # A restore drops the owner. It can also make the operator's count look like that of a manifest.
+        if copy.owner in {"", record.uid}:
+            return copy.data if is_ours or not target.sized_through_scale else {}
+    return {}
 
 
 def propose(item: WorkItem, inputs: Inputs) -> Inputs:

@@ -31,12 +31,19 @@ from agentscaler.kube.read.conflicts import (
     shared_conflict,
     stored_conflict,
 )
-from agentscaler.kube.read.live_state import ConflictFacts, LiveState, PodFacts, ReleasePods, StandbyFacts
+from agentscaler.kube.read.live_state import (
+    ConfigMapFacts,
+    ConflictFacts,
+    LiveState,
+    PodFacts,
+    ReleasePods,
+    StandbyFacts,
+)
 from agentscaler.kube.read.mesh import MeshProxy
 from agentscaler.kube.read.pod_limits import PodLimits
 from agentscaler.kube.read.pods import inferred_template, owned_by, pods_among, worst_mesh_proxy
 from agentscaler.kube.read.release_pods import release_pods
-from agentscaler.kube.read.sources import Needs, Sources
+from agentscaler.kube.read.sources import Needs, Source, Sources
 from agentscaler.kube.read.target_problems import (
     no_selector,
     problems,
@@ -47,7 +54,7 @@ from agentscaler.kube.read.target_problems import (
 from agentscaler.kube.read.workload import NO_TEMPLATE, Template, Workload
 from agentscaler.kube.read.workload_parser import with_pods
 from agentscaler.kube.watch.cache import View
-from agentscaler.kube.watch.store import AgentDeploymentRecord, Store
+from agentscaler.kube.watch.store import AgentDeploymentRecord, Store, version_number
 from agentscaler.kube.watch.subscribers import Subscribers
 from agentscaler.kube.workloads.discovery import UnscalableKindError
 from agentscaler.kube.workloads.reference import ROLLOUT
@@ -297,6 +304,7 @@ class Targets:
             workload=workload,
             configmap=config_map,
             floor_copy=next(iter(needs.floor_copy.read().values), None),
+            predecessor_floor_copy=_newest(needs.predecessor_floor_copies),
             base=base_file(record, needs.base.read()) if needs.base is not None and base_name(record) else None,
             pods=tracked.pods.pods if show_pods else (),
             pods_known=show_pods,
@@ -415,6 +423,11 @@ def _affinity(record: AgentDeploymentRecord, needs: Needs, workload: Workload | 
         metadata = record.spec_raw["template"].get("metadata") or {}
         label_sets.append({**(metadata.get("labels") or {}), NAME_LABEL: record.name})
     return affinity_among(services.values, label_sets)
+
+
+def _newest(source: Source[ConfigMapFacts] | None) -> ConfigMapFacts | None:
+    found = source.read().values if source is not None else ()
+    return max(found, key=lambda each: version_number(each.resource_version), default=None)
 
 
 def _version(found: View[str]) -> str | None:

@@ -152,7 +152,7 @@ async def test_the_found_count_survives_a_restore_at_the_peak(stage):
     stage.services["one"].rate = 0.8
     await stage.until(lambda: replicas(stage) == FOUND, "the return to the found count")
     (owner,) = stage.get(CONFIG_MAPS.path(stage.namespace, "one-floor"))["metadata"]["ownerReferences"]
-    assert owner["uid"] == stage.object()["metadata"]["uid"]
+    assert owner["uid"] == stage.deployment()["metadata"]["uid"]
 
 
 async def test_completions_that_stop_keep_the_pods_until_a_gauge_shows_that_none_hangs(stage):

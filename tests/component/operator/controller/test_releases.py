@@ -98,6 +98,15 @@ async def test_the_old_pods_of_a_paused_rollout_keep_their_proof_and_give_none_t
     assert queries(stage) > before, "the signals still had the old runs"
 
 
+async def test_a_release_that_resets_the_count_and_exports_nothing_gets_its_pods_back(stage):
+    stage.images["silent"] = lambda *_: ()
+    await adopt_and_prove(stage)
+    stage.deploy("one", "silent", rate=PEAK_RATE, replicas=1)
+    assert replicas(stage) == 1
+    await stage.until(lambda: replicas(stage) == PODS_AT_PEAK, "the return of the pods")
+    assert state(stage)["kept_replicas"] == PODS_AT_PEAK
+
+
 async def test_a_workload_that_is_adopted_during_a_pause_is_proven_by_the_pods_that_serve(stage):
     await adopt(stage)
     pause(stage)

@@ -215,6 +215,9 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
         observation = await observed(prometheus.url, wanted, measured)
         without_quick = await observed(prometheus.url, replace(wanted, latency_target_seconds=15.0), measured)
         bucket_series = prometheus.query("agent_queue_wait_seconds_bucket")
+        signals = collector(prometheus.url, scrape_interval_seconds=1)
+        of_release = await signals.release_runs(replace(wanted, pods=LABELS["pod"]), 0.0, time.time())
+        await signals.close()
     finally:
         await asyncio.to_thread(prometheus.stop)
     assert bool(bucket_series) is always_classic
@@ -226,6 +229,7 @@ async def test_classic_histograms_stored_as_native_ones_give_the_same_quantiles(
     assert without_quick.value(SignalName.RUN_SHARE) == pytest.approx(0.75, rel=0.05)
     assert [bound for bound, _ in observation.service_buckets] == [0.5, 2, 8]
     assert [share for _, share in observation.service_buckets] == pytest.approx([0.25, 0.75, 0.95])
+    assert dict(of_release.buckets) == pytest.approx(dict(observation.service_buckets))
 
 
 @pytest.mark.full

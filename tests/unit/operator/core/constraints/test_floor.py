@@ -11,12 +11,13 @@ import pytest
 from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.observation import Health, SignalName
+from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.runs import NO_RUNS, ReleaseRuns
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Standby, Target
 from agentscaler.stored import stored_state
 from agentscaler_cli.common.manifest import policy_of
-from tests.support.core.worlds import START, Loop, condition, observe
+from tests.support.core.worlds import START, Loop, blind, condition, observe
 
 FOUND = 6
 BOUNDS = {"min": 1, "max": 20}
@@ -188,6 +189,70 @@ class TestBeforeTheFirstRun:
         assert run(loop, 20, QUICK).recommended.replicas == floor
 
 
+class TestCountOfTheOperator:
+    """The operator has found 6 pods, and has added more for a peak."""
+
+    PEAK = requests(6.0, 8.0)
+
+    def at_peak(self):
+        loop = adopt(minimum=None)
+        loop.target = replace(loop.target, sized_through_scale=True)
+        run(loop, 0.25, RUNS)
+        loop.target = replace(loop.target, sized_by_us=True)
+        run(loop, 5, self.PEAK)
+        assert pods(loop) > FOUND
+        return loop
+
+    def after_the_peak(self, loop):
+        loop.policy = policy(minimum=None)
+        run(loop, 20, RUNS)
+        return pods(loop)
+
+    @pytest.mark.parametrize("mode", ["Recommend", "Off"])
+    @pytest.mark.parametrize("is_only_ours", [True, False], ids=["ours", "also in a manifest"])
+    def test_a_minute_in_another_mode_makes_no_floor(self, mode, is_only_ours):
+        loop = self.at_peak()
+        loop.policy = policy(minimum=None, replicas={"mode": mode})
+        loop.target = replace(loop.target, sized_by_us=is_only_ours)
+        run(loop, 1, self.PEAK)
+        assert self.after_the_peak(loop) == FOUND
+
+    @pytest.mark.parametrize("count", [2, 19])
+    @pytest.mark.parametrize("way", ["kubectl scale", "spec.replicas"])
+    def test_a_count_that_the_user_sets_in_another_mode_is_the_floor(self, count, way):
+        loop = self.at_peak()
+        loop.policy = policy(minimum=None, replicas={"mode": "Recommend"})
+        if way == "spec.replicas":
+            loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, manual=count))
+        else:
+            loop.target = replace(loop.target, replicas=count, ready_replicas=count, sized_by_us=False)
+        run(loop, 1, RUNS)
+        loop.policy = replace(loop.policy, replicas=replace(loop.policy.replicas, mode=Mode.AUTO))
+        loop.target = replace(loop.target, sized_by_us=True)
+        run(loop, 20, RUNS)
+        assert pods(loop) == count
+
+    def test_a_new_object_without_a_copy_does_not_find_it_but_finds_the_next_count_of_the_user(self):
+        loop = self.at_peak()
+        loop.state = ControllerState(capacity=loop.state.capacity)
+        assert self.after_the_peak(loop) == 1
+        loop.target = replace(loop.target, replicas=4, ready_replicas=4, sized_by_us=False)
+        assert self.after_the_peak(loop) == 4
+
+    def test_a_new_object_without_a_copy_keeps_it_until_it_has_seen_a_run(self):
+        loop = self.at_peak()
+        before = pods(loop)
+        loop.state = ControllerState(capacity=loop.state.capacity)
+        run(loop, 20, QUICK)
+        assert pods(loop) == before
+
+    def test_a_floor_that_0_8_0_has_stored_stays_although_the_operator_has_set_the_count(self):
+        loop = self.at_peak()
+        stored = {"version": 6, "decided_at": loop.now, "settings": {"replicas": pods(loop)}, "has_seen_run": True}
+        loop.state = stored_state.decode(stored | {"found_replicas": 5})
+        assert self.after_the_peak(loop) == 5
+
+
 class TestProof:
     @pytest.mark.parametrize(
         ("signals", "buckets"),
@@ -353,6 +418,33 @@ class TestNewRelease:
         loop.target = replace(loop.target, replicas=1, ready_replicas=1)
         run(loop, 1, QUICK)
         assert pods(loop) == before
+
+    @pytest.mark.parametrize("gate", [{}, {"gate": {}}], ids=["without a gate", "its gate is gone"])
+    @pytest.mark.parametrize("minutes_without_pods", [0, 2])
+    def test_a_release_that_resets_the_count_and_exports_nothing_gets_its_pods_back(self, gate, minutes_without_pods):
+        loop, before = self.proven(**gate)
+        release(loop, "2", replicas=1, ready_replicas=1, is_template_unused=True)
+        for _ in range(4 * minutes_without_pods):
+            loop.tick(blind(), seconds=DECISION_SECONDS)
+        release(loop, "2", is_template_unused=False)
+        for _ in range(8):
+            loop.tick(blind(), seconds=DECISION_SECONDS)
+        assert pods(loop) == before > 1
+
+    def test_a_count_that_the_user_lowers_during_a_release_stays(self):
+        loop, _ = self.proven()
+        release(loop, "2", replicas=2, ready_replicas=2, sized_through_scale=True)
+        run(loop, 20, QUICK)
+        assert pods(loop) == 2
+
+    def test_the_pods_from_before_a_reset_leave_once_the_release_shows_a_low_load(self):
+        loop, _ = self.proven()
+        run(loop, 0.25, RUNS)
+        release(loop, "2", replicas=1, ready_replicas=1, release_runs=NO_RUNS)
+        run(loop, 1, RUNS)
+        release(loop, "2", release_runs=ReleaseRuns(mean_seconds=8.0))
+        run(loop, 10, RUNS)
+        assert pods(loop) == 1
 
     def test_the_logins_of_the_morning_add_no_pod_to_a_service_with_a_gate(self):
         loop, _ = self.proven(self.BUSY | {"idle_time": 0.0}, gate={})
