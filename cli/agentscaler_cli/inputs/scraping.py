@@ -25,7 +25,7 @@ def problems(subject: Subject) -> tuple[Note, ...]:
     if at(subject.workload, "spec", "replicas") == 0:
         return (Note(f"{workload} has no pods. Start one, send it a request, and look again. {_ASSUMPTION}"),)
     if survey.scraped_pods:
-        remedy = "If the pods have metrics, correct the port and the path of the scrape, and look again."
+        remedy = "If the pods have metrics, check the port, the path and the credentials of the scrape, and look again."
         return (Note(f"Every scrape of the pods of {workload} fails. {remedy} {_ASSUMPTION}"),)
     problem = f"Prometheus does not scrape the pods of {workload}."
     endpoint = _endpoint(subject)
