@@ -1147,7 +1147,7 @@ spec:
                         description: 'Maximum concurrency limit. The operator chooses less if memory or latency requires it.
                           Effective default: 250, or 64 if a change needs a restart or goes to a framework''s own settings
                           instead of the gate; min or initial if higher. With the value 250, the operator exceeds 64, min
-                          and initial only while a burst queues runs.'
+                          and initial only while runs queue or are slow.'
                       initial:
                         maximum: 10000
                         minimum: 1

@@ -14,7 +14,7 @@ from agentscaler import __version__
 from benchmarks.baseline import PACKAGES, ROOT, source_of
 from benchmarks.bursts.figures import Figures
 
-RELEASE = "50608dde"
+RELEASE = "ff7ac71d"
 REPORT = ROOT / "benchmarks" / "bursts.md"
 FIRST_SEED = 1000
 """Lower seeds are for tuning."""
@@ -26,8 +26,8 @@ with default settings, and are means over {seeds} seeds from {first_seed}. `benc
 situation. Unless a row says otherwise, runs take 20 s, pods start in 20 s, and the gates share their queue and see the
 provider calls. A service that is *told* states its threads in its manifest.
 
-Each version runs in its own simulator. That of 0.7.0 decides on data that is 15 s old, whereas its operator gets data
-that is about half as old. Its first scale-out is therefore about 7 s later here than in a cluster.
+A *worker* has no gate, and its jobs never time out. In a hang of 5 or 15 minutes, no run makes progress and no call
+times out. The pods after such a hang also work off its queue. Each version runs in its own simulator.
 """
 
 

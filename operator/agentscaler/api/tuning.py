@@ -133,7 +133,7 @@ class Workers(Model):
     max: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Maximum concurrency limit. The operator chooses less if memory or latency requires it. Effective default: 250,
     or 64 if a change needs a restart or goes to a framework's own settings instead of the gate; min or initial if
-    higher. With the value 250, the operator exceeds 64, min and initial only while a burst queues runs."""
+    higher. With the value 250, the operator exceeds 64, min and initial only while runs queue or are slow."""
     initial: Annotated[int, Field(ge=1, le=10_000)] | None = None
     """Initial concurrency limit, and the runs that a pod is known to serve at full speed. Replicas are sized for it
     until a higher concurrency or a ceiling has been measured. Effective default: the limit that the agent reports."""

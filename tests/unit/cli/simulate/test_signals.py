@@ -13,7 +13,7 @@ from agentscaler import core
 from agentscaler.core.decide import decide
 from agentscaler.core.model.observation import Observation, SignalName
 from agentscaler_cli.simulate import operator_policy
-from agentscaler_cli.simulate.engine.model import GIBIBYTE, Variant, Workers
+from agentscaler_cli.simulate.engine.model import GIBIBYTE, Calls, Variant, Workers
 from agentscaler_cli.simulate.run import Timeline, play, prepare
 from agentscaler_cli.simulate.traces.recording import Trace
 from tests.support.signals.expected import WITHOUT_GATE
@@ -39,17 +39,36 @@ NOT_SIMULATED = {
 } | dict.fromkeys(WITHOUT_GATE, "the simulated service has a gate; the benchmark without one supplies them itself")
 
 
-def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.MonkeyPatch) -> None:
-    sources = "".join(path.read_text() for path in Path(core.__file__).parent.rglob("*.py"))
-    read = {SignalName[name] for name in re.findall(r"\bSignalName\.([A-Z_0-9]+)", sources)}
-    given: set[SignalName] = set()
+def observations(monkeypatch: pytest.MonkeyPatch, variant: Variant) -> list[Observation]:
+    """Return what the operator sees in two minutes of a steady load."""
+    seen: list[Observation] = []
 
     def noting(policy: Any, target: Any, observation: Observation, *rest: Any) -> Any:
-        given.update(observation.signals)
+        seen.append(observation)
         return decide(policy, target, observation, *rest)
 
     monkeypatch.setattr(operator_policy, "decide", noting)
     trace = Trace("steady", np.arange(120.0), 120.0, service_seconds=np.full(120, 6.0))
-    case = prepare(trace, Variant(workers=Workers.FREE, cache_bytes=GIBIBYTE), 0, reference=False)
-    play(case, operator_policy.Agentscaler(), Timeline())
+    play(prepare(trace, variant, 0, reference=False), operator_policy.Agentscaler(), Timeline())
+    return seen
+
+
+def test_the_simulator_has_every_signal_that_the_core_reads(monkeypatch: pytest.MonkeyPatch) -> None:
+    sources = "".join(path.read_text() for path in Path(core.__file__).parent.rglob("*.py"))
+    read = {SignalName[name] for name in re.findall(r"\bSignalName\.([A-Z_0-9]+)", sources)}
+    seen = observations(monkeypatch, Variant(workers=Workers.FREE, cache_bytes=GIBIBYTE))
+    given = {name for observation in seen for name in observation.signals}
     assert read - given == NOT_SIMULATED.keys()
+
+
+@pytest.mark.parametrize(
+    ("variant", "shows_calls"),
+    [(Variant(), False), (Variant(calls=Calls()), True), (Variant(outages=True), True)],
+    ids=["gate", "gate with providers", "agent with a breaker"],
+)
+def test_only_pods_that_count_their_calls_show_them(
+    monkeypatch: pytest.MonkeyPatch, variant: Variant, shows_calls: bool
+) -> None:
+    last = observations(monkeypatch, variant)[-1]
+    known = {last.value(name) is not None for name in (SignalName.UPSTREAM_CALL_RATE, SignalName.BREAKER_STATE)}
+    assert known == {shows_calls}

@@ -93,7 +93,7 @@ def has_collapsed(ctx: DecisionContext, work: Work, backlog: Backlog) -> bool:
     # A change to longer runs lowers the goodput too. In that case, hardly any run ends for a while, and then the
     # goodput keeps rising. A collapse is therefore a goodput that is neither near zero nor rising.
     is_not_near_zero = goodput > usual_goodput / MAX_COLLAPSE
-    is_not_rising = goodput <= THROUGHPUT_CHANGE * backlog.goodput
+    is_not_rising = goodput <= THROUGHPUT_CHANGE * backlog.goodput or not is_below(ctx, backlog.goodput, goodput)
     has_lasted = ctx.now - backlog.at >= ctx.observation.rate_seconds / 2
     if not (is_not_near_zero and is_not_rising and has_lasted):
         return False

@@ -41,6 +41,8 @@ def learn_capacity(ctx: DecisionContext) -> Capacity:
         capacity = versions.with_first_observation(ctx, capacity)
 
     capacity = run_time_learning.learn_from_cohort(ctx, capacity)
+    if _is_step_beginning(ctx):
+        capacity = _with_reopened_curves(capacity)
     capacity = _with_horizon(ctx, capacity)
     capacity = _with_open_calls(ctx, capacity)
     if exploration_pause.runs_fail_unusually(ctx) and not is_paused(capacity, ctx.now):
@@ -95,11 +97,28 @@ def _has_shared_bottleneck(ctx: DecisionContext) -> bool:
     return backlog is not None and bool(backlog.is_shared or backlog.limit)
 
 
+def _is_step_beginning(ctx: DecisionContext) -> bool:
+    """Return whether the last decision has begun to wait for pods that were added for slow runs (see `backlog`).
+
+    The first runs in those pods show whether each pod has lost capacity. Earlier runs do not, because the onset of a
+    shared bottleneck can look like a ceiling.
+    """
+    backlog = ctx.state.backlog
+    if backlog is None or _has_shared_bottleneck(ctx):
+        return False
+    has_measurement = backlog.pods > 0
+    return has_measurement and backlog.at == ctx.state.decided_at
+
+
 def _after_failures(ctx: DecisionContext, capacity: Capacity) -> Capacity:
     """Stop trying more runs. Unless the provider explains the failures, also make a new ceiling easier to find."""
     capacity = exploration_pause.with_pause(ctx, capacity)
-    if provider.is_failing(ctx):
-        return capacity
-    # The agent may have lost capacity without a new version. Hours of evidence against a ceiling would then outweigh
-    # the new run times, so that evidence is weakened.
+    return capacity if provider.is_failing(ctx) else _with_reopened_curves(capacity)
+
+
+def _with_reopened_curves(capacity: Capacity) -> Capacity:
+    """Weaken the evidence against a ceiling, because the agent may have lost capacity without a new version.
+
+    Hours of such evidence would otherwise outweigh the new run times.
+    """
     return replace(capacity, curve=curve.reopened(capacity.curve), long_curve=curve.reopened(capacity.long_curve))

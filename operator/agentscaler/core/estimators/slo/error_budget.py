@@ -71,9 +71,9 @@ def _run_time_before_bottleneck(ctx: DecisionContext) -> Sample | None:
     later, they look slow only next to the remembered 10 s.
     """
     backlog = ctx.state.backlog
-    # The operator relieves a bottleneck with a limit on the runs of all pods together. `backlog.workers` is set while
-    # that limit applies, and just after it has ended.
-    if backlog is not None and backlog.workers:
+    # The operator may relieve a bottleneck with a limit on the runs of all pods together. `backlog.workers` is set
+    # while that limit applies, and just after it has ended.
+    if backlog is not None and (backlog.is_shared or backlog.workers):
         # The current time is stored with the mean, so the 15 minutes begin when the bottleneck ends.
         return Sample(ctx.now, backlog.usual_seconds) if backlog.usual_seconds else None
     remembered = ctx.state.ended.usual_seconds

@@ -10,10 +10,12 @@ from agentscaler.api.conditions import ConditionType
 from agentscaler.core.model.load import Backlog
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import WorkerPolicy
+from agentscaler.core.model.target import Target
 from agentscaler.stored import stored_state
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service
-from tests.support.core.worlds import POLICY, Loop
+from tests.support.core.queue_worker import SLOTS, worker
+from tests.support.core.worlds import POLICY, Loop, blind
 from tests.support.effort import SEED, seed_cases
 
 pytestmark = pytest.mark.slow
@@ -206,7 +208,7 @@ def test_a_burst_gets_the_pods_that_help(seed, shares, agent, rate, most):
 
 @pytest.mark.full
 def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_workers_fill():
-    """On about one seed in six, over 10 % of the runs fail, or a few still fail after 400 s."""
+    """Over 10 % of the runs can fail if the service had a single pod, because its first steps add only one each."""
     given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}
     overall, later = [], []
     for seed in range(SEED, SEED + 7):
@@ -217,7 +219,7 @@ def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_wo
         later.append(service.figures(1900).failed_percent)
     assert median(overall) < 10, "a quarter of the runs fail without those pods"
     assert median(later) == 0
-    assert max(overall) < 22
+    assert max(overall) < 25
     assert max(later) < 12
 
 
@@ -239,6 +241,93 @@ def test_runs_that_all_hang_get_no_more_pods_once_they_have_failed_to_help(seed)
     service.run(300).agent.seconds = 20
     tried = [each.settings.replicas for _, each in service.run(200).decisions if "tests whether" in each.summary]
     assert max(tried, default=0) <= 12
+
+
+def with_threads(seed, *, timeout):
+    """Return a service with 20 runs, whose manifest states that a pod has 8 threads."""
+    tuning = {"replicas": {"max": 40}, "workers": {"initial": 8, "max": 8}}
+    return warmed_up(Agent(seconds=10, pool=8, timeout=timeout), 2, seed, shares=True, **tuning)
+
+
+@every_seed
+@pytest.mark.parametrize("timeout", [120, 3600], ids=["runs time out", "patient clients"])
+def test_a_hang_gets_at_most_three_times_the_pods_and_they_leave_after_it(seed, timeout):
+    service = with_threads(seed, timeout=timeout)
+    before = service.figures(START - 120).max_pods
+    service.agent.shared = 0.01
+    assert service.run(420).figures(START).max_pods <= 3 * before
+    service.agent.shared = inf
+    assert service.run(300).last.settings.replicas <= 2 * before
+
+
+@every_seed
+def test_a_provider_that_is_two_and_a_half_times_slower_gets_its_pods_without_a_test(seed):
+    service = with_threads(seed, timeout=120)
+    service.agent.seconds = 25
+    assert service.run(120).last.settings.replicas >= 7, "50 runs need 7 pods"
+    assert service.run(300).figures(START).failed_percent < 0.5
+    assert service.figures(START).p95 < 1.3 * 50  # the p95 without any wait
+
+
+@every_seed
+def test_a_provider_that_is_six_times_slower_gets_its_pods_in_steps(seed):
+    service = with_threads(seed, timeout=900)
+    service.agent.seconds = 60
+    assert service.run(900).figures(START).failed_percent == 0
+    assert service.figures(START + 600).late_percent < 5
+
+
+@every_seed
+def test_the_bound_outlasts_the_mean_run_time_from_before_a_slow_database(seed):
+    service = slow_database(seed, timeout=300)
+    before = service.last.settings.replicas
+    service.agent.shared = 25
+    assert service.run(660).figures(START).max_pods <= 5 * before
+
+
+SHARED = {"pods": 6, "goodput": 0.0, "is_shared": True, "running": 48, "usual_seconds": 10, "usual_pods": 3}
+HANGING = {"in_flight": 48, "request_rate_60": 0, "arrival_rate": 2, "arrival_rate_60": 2, "service_time": 10}
+
+
+def hanging(policy=POLICY):
+    """Return 6 pods whose runs hang, and for which a step has just failed. Their arrivals justify 7 pods."""
+    policy = replace(policy, replicas=replace(policy.replicas, max=40), workers=WorkerPolicy(max=8, initial=8))
+    loop = Loop(policy, Target(6, 6))
+    loop.tick(worker_limit=8)
+    loop.state = replace(loop.state, backlog=Backlog(loop.now, 50, 0.0, **SHARED), work=())
+    return loop
+
+
+def replicas_after(loop, **signals):
+    return loop.ticks(3, worker_limit=8, **(HANGING | signals)).settings.replicas
+
+
+@pytest.mark.parametrize("queued", [100, 10_000])
+def test_the_length_of_the_queue_justifies_no_pod(queued):
+    assert replicas_after(hanging(), queue_depth=queued) == 7
+
+
+def test_more_arrivals_get_their_pods_during_a_backlog():
+    assert replicas_after(hanging(), queue_depth=500, arrival_rate=8, arrival_rate_60=8) == 25
+
+
+@pytest.mark.parametrize(("completed_runs", "replicas"), [(2, 7), (30, 9)])
+def test_only_more_completions_than_chance_explains_allow_a_step(completed_runs, replicas):
+    loop = hanging()
+    loop.tick(worker_limit=8, queue_depth=100, **(HANGING | {"request_rate_60": completed_runs / 60}))
+    assert loop.target.replicas == replicas
+
+
+@pytest.mark.parametrize(("seconds", "is_kept"), [(60, True), (400, False)])
+def test_only_a_long_gap_in_the_metrics_ends_a_backlog(seconds, is_kept):
+    loop = hanging()
+    replicas_after(loop, queue_depth=100)
+    assert (loop.tick(blind(), seconds=seconds).state.backlog is not None) == is_kept
+
+
+def test_jobs_that_wait_in_a_broker_get_their_pods_at_once():
+    jobs = {"external_demand": 40, "external_running": 6 * SLOTS}
+    assert replicas_after(hanging(worker()), queue_depth=100, **jobs) == 6 + 40 / SLOTS
 
 
 def test_a_stored_backlog_without_the_limit_keeps_its_meaning():

@@ -69,8 +69,8 @@ def test_the_pods_for_a_queue_follow_runs_that_have_just_become_slow() -> None:
     assert settled(slow).tick(**slow).work.forecast_load == pytest.approx(60 + 100 * 10 / 20)
 
 
-@pytest.mark.parametrize(("completions", "forecast"), [(1.0, 60 + 60 + 2 * 20), (2.0, 60 + 60 / 2)])
-def test_each_queued_run_gets_a_worker_if_runs_stop_ending(completions: float, forecast: float) -> None:
+@pytest.mark.parametrize(("completions", "forecast"), [(0.0, 60 + 60 + 2 * 20), (1.0, 60 + 60), (2.0, 60 + 60 / 2)])
+def test_each_queued_run_gets_a_worker_only_if_no_run_ends(completions: float, forecast: float) -> None:
     usual = COUNTED | {"request_rate_600": 2.0}
     slow = usual | {"in_flight": 60.0, "queue_depth": 60.0, "request_rate_60": completions}
     loop = settled(usual)
