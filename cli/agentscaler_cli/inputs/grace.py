@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.api.grace import RUN_MARGIN, period_for_measured
+from agentscaler.api.grace import period_for_measured
 from agentscaler.files.manifest_objects import at
 from agentscaler.kube.read.live_state_parser import grace_seconds
 from agentscaler.signals.run_length import RunLength
@@ -16,13 +16,13 @@ def comparison(longest: RunLength, present_seconds: float) -> str:
     """Describe the longest run and the pods' grace period, with the period to set if that may abort a run."""
     bound = "at least" if longest.is_lower_bound else "up to"
     facts = (
-        f"The longest measured runs take {bound} {ceil(longest.seconds)} s, and the pods have a grace period of "
-        f"{present_seconds:.0f} s."
+        f"The longest measured runs take {bound} {ceil(longest.seconds)} s, and the pod template has a grace "
+        f"period of {present_seconds:.0f} s."
     )
     if not _is_too_short(longest, present_seconds):
         return facts
     return (
-        f"{facts} So that a release aborts no run, set terminationGracePeriodSeconds in the pod template to "
+        f"{facts} So that a release aborts no run, set terminationGracePeriodSeconds in it to "
         f"{period_for_measured(longest.seconds)} or more."
     )
 
@@ -37,5 +37,6 @@ def notes(subject: Subject) -> tuple[Note, ...]:
 
 
 def _is_too_short(longest: RunLength, present_seconds: float) -> bool:
-    """Return whether the period lacks the margin. Rounding to minutes alone must not call for a change."""
-    return present_seconds < min(RUN_MARGIN * longest.seconds, period_for_measured(longest.seconds))
+    """Return whether the period may abort such a run. A new period costs a rollout, so a margin alone is no reason."""
+    needed_seconds = period_for_measured(longest.seconds)
+    return present_seconds < (needed_seconds if longest.is_lower_bound else min(longest.seconds, needed_seconds))

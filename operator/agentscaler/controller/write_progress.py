@@ -113,7 +113,7 @@ class ScaleProgress:
     marked: set[str] = field(default_factory=set)
     """Pods on which the operator has set a deletion cost."""
     leaving: tuple[PodFacts, ...] = ()
-    """The ready pods that the prepared scale-in removes."""
+    """The ready pods that the prepared scale-in removes, and in the end those of them that may need more time."""
     grace_obstacle: str = ""
     """Why the last check found that the pods cannot get a longer grace period; empty if they could."""
     grace_checked_at: float = 0.0

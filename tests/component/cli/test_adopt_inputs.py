@@ -164,4 +164,4 @@ async def test_adopt_recommends_a_grace_period_only_if_the_runs_call_for_one(sta
     await stage.wait_for_cluster()
     stage.scrape(4)
     notes = " ".join((await adopt(stage, "onyx-api")).stderr.split())
-    assert "set terminationGracePeriodSeconds in the pod template to 60 or more." in notes
+    assert "set terminationGracePeriodSeconds in it to 60 or more." in notes

@@ -15,6 +15,7 @@ from contextlib import suppress
 
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.sleep.gate_client import OfferGrace
+from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.estimators.removal.disruption import AUTOSCALER_GRACE_SECONDS
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound, Problem, problem_of
@@ -22,6 +23,19 @@ from agentscaler.kube.client.paths import PODS
 from agentscaler.kube.manifests.disruption_marks import DO_NOT_DISRUPT, SAFE_TO_EVICT
 from agentscaler.kube.manifests.owned_objects import PROTECTION_MANAGER
 from agentscaler.kube.read.live_state import PodFacts
+
+
+def may_need_time(pod: PodFacts, inputs: Inputs) -> bool:
+    """Return whether a pod of a scale-in is to get the longer period. Otherwise its ReplicaSet removes it.
+
+    An idle pod can still receive a long run just before its deletion, so it usually gets the period too. But an agent
+    that ignores SIGTERM would then stay for hours without any work. The first idle pod shows whether the agent exits.
+    """
+    check = inputs.inspection.grace
+    has_no_runs = check is not None and pod.name in check.pods_without_runs
+    may_have_jobs = inputs.policy is None or bool(inputs.policy.jobs.max_seconds)
+    is_idle = has_no_runs and inputs.inspection.runs.get(pod.name) == 0 and not may_have_jobs
+    return not is_idle or bool(inputs.previous_state.exiting_revision)
 
 
 class LongerGrace:

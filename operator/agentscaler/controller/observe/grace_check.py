@@ -36,7 +36,9 @@ async def check_grace(api: KubeApi, offer: OfferGrace, namespace: str, pods: Seq
                 f"reach port {ADMIN_PORT}"
             )
     obstacle = await _deletion_obstacle(api, namespace, ready[0]) if ready else ""
-    return GraceCheck(obstacle, max((each.oldest_run_seconds for each in reports if each is not None), default=0.0))
+    ages = {pod.name: each.oldest_run_seconds for pod, each in zip(ready, reports, strict=True) if each is not None}
+    without_runs = frozenset(name for name, seconds in ages.items() if not seconds)
+    return GraceCheck(obstacle, max(ages.values(), default=0.0), without_runs)
 
 
 async def _deletion_obstacle(api: KubeApi, namespace: str, pod: PodFacts) -> str:

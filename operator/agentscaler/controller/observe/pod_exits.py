@@ -1,7 +1,8 @@
 """Finds out whether the agent exits on SIGTERM, from the way in which its pods end. Pure.
 
-An agent that ignores SIGTERM stays for its whole grace period, which cannot be shortened once it has begun. The default
-period therefore follows measured runs only after a pod has been seen to end before its deadline.
+An agent that ignores SIGTERM stays for its whole grace period, which cannot be shortened once it has begun. Until a pod
+has been seen to end before its deadline, the default period therefore ignores measured runs, and a scale-in grants no
+longer period to an idle pod.
 
 The evidence outlasts its revision, because a service may remove no pod between two releases. It ends when a pod of
 another revision has no runs, and is killed at its deadline all the same.

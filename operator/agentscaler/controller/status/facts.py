@@ -54,6 +54,8 @@ class GraceCheck:
     """Why the pods cannot get one; empty if they can."""
     oldest_run_seconds: float = 0.0
     """The age of the oldest open run or call of the ready pods."""
+    pods_without_runs: frozenset[str] = frozenset()
+    """The pods whose gates have no open run or call."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from agentscaler.kube.client.paths import PODS
 from agentscaler.kube.manifests.disruption_marks import SAFE_TO_EVICT
 from agentscaler_cli.subcommands.inspection.explain import from_record
 from agentscaler_gate.grace_messages import GraceReport
+from harness.fleet.pod import DRAINED_ANNOTATION
 from harness.kubelet_status import PROCESS_LABEL, STARTUP_ANNOTATION
 from tests.support.chart.helm import Helm
 from tests.support.chart.rbac import SYSTEM, grant
@@ -38,11 +39,13 @@ class Service:
         self.confirms = True
         self.offers: dict[str, int] = {}
         self.names: list[str] = []
+        self.idle_addresses: set[str] = set()
 
     async def offer_grace(self, address: str, seconds: int) -> GraceReport | None:
         if seconds:
             self.offers[address] = seconds
-        return GraceReport(max(seconds, TEMPLATE_SECONDS), self.oldest_seconds) if self.confirms else None
+        oldest_seconds = 0 if address in self.idle_addresses else self.oldest_seconds
+        return GraceReport(max(seconds, TEMPLATE_SECONDS), oldest_seconds) if self.confirms else None
 
     def apply(self, minimum: int, maximum: int = 4) -> None:
         template = with_a_port(terminationGracePeriodSeconds=TEMPLATE_SECONDS)
@@ -133,6 +136,33 @@ async def test_idlest_busy_pods_get_the_time_that_their_gates_were_told(service:
     lines = {line.split()[1]: line for line in service.explained()[1:]}
     assert lines[service.names[0]].endswith("It is finishing 2 runs, and the oldest is 7m old.")
     assert "ignores SIGTERM" in lines[service.names[1]]
+
+
+async def test_idle_pod_gets_the_longer_period_only_once_a_pod_has_exited(service: Service, stage: Stage) -> None:
+    await service.create()
+    idle, busy, later_idle, _ = service.names
+    addresses = {pod["metadata"]["name"]: pod["status"]["podIP"] for pod in stage.pods()}
+    service.idle_addresses = {addresses[idle]}
+    stage.agents.in_flight[idle] = 0.0
+    service.apply(2, 2)
+    await service.until_replicas(2)
+    await stage.wait_for_cluster()
+    periods = service.periods()
+    assert (periods[idle], periods[busy] in GRANTED, service.serving()) == (
+        TEMPLATE_SECONDS,
+        True,
+        {*service.names[2:]},
+    )
+
+    # The stage's clock is ahead of the API server's, so only the long period is certain not to have ended.
+    await stage.tick()
+    stage.merge(PODS.path(stage.namespace, busy), {"metadata": {"annotations": {DRAINED_ANNOTATION: "true"}}})
+    await stage.until(lambda: busy not in service.periods(), "the exit of the busy pod")
+    service.idle_addresses = {addresses[later_idle]}
+    stage.agents.in_flight[later_idle] = 0.0
+    service.apply(1, 1)
+    await service.until_replicas(1)
+    assert service.periods()[later_idle] in GRANTED
 
 
 async def test_short_runs_keep_the_period_of_the_template(service: Service) -> None:

@@ -21,7 +21,9 @@ def test_longest_run_of_a_histogram(buckets, mean_seconds, longest):
     assert from_histogram(buckets, mean_seconds) == longest
 
 
-def test_a_period_is_recommended_only_if_the_present_one_lacks_the_margin():
-    assert comparison(RunLength(10), 30).endswith("take up to 10 s, and the pods have a grace period of 30 s.")
-    assert comparison(RunLength(190, is_lower_bound=True), 30).endswith("pod template to 420 or more.")
+def test_a_period_is_recommended_only_if_the_present_one_may_abort_a_run():
+    assert comparison(RunLength(10), 30).endswith("take up to 10 s, and the pod template has a grace period of 30 s.")
+    assert comparison(RunLength(190, is_lower_bound=True), 200).endswith("in it to 420 or more.")
+    assert comparison(RunLength(724), 600).endswith("in it to 1500 or more.")
+    assert "set " not in comparison(RunLength(724), 930)
     assert "set " not in comparison(RunLength(10_000), 14_400)

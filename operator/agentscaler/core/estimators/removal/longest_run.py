@@ -48,6 +48,7 @@ def outlasts_grace_period(ctx: DecisionContext) -> Condition | None:
     message = (
         f"Runs take up to {seconds:.0f} s, and Kubernetes kills a terminating pod after {grace_seconds:.0f} s. "
         "Rollouts and evictions therefore abort runs. Set terminationGracePeriodSeconds in the pod template to "
-        f"{max(period_for_measured(seconds), round(seconds))}."
+        f"{max(period_for_measured(seconds), round(seconds))}. Do that at a quiet time, because the pods that "
+        "this replaces still have the old period."
     )
     return Condition(ConditionType.GRACE_PERIOD_TOO_SHORT, True, Reason.RUNS_OUTLAST_GRACE_PERIOD, message)

@@ -36,11 +36,11 @@ def test_only_a_run_beyond_the_grace_period_is_reported():
     assert warning(decided(600)) is None
     found = warning(decided(900))
     assert (found.status, found.reason) == (True, "RunsOutlastGracePeriod")
-    assert found.message.endswith("Set terminationGracePeriodSeconds in the pod template to 1800.")
+    assert "Set terminationGracePeriodSeconds in the pod template to 1800." in found.message
 
 
 def test_advised_period_ends_the_warning_even_beyond_four_hours():
-    assert warning(decided(20_000)).message.endswith(" to 20000.")
+    assert " to 20000." in warning(decided(20_000)).message
 
 
 def test_short_jobs_do_not_hide_long_runs():
