@@ -7,6 +7,8 @@ from statistics import median
 import pytest
 
 from agentscaler.api.conditions import ConditionType
+from agentscaler.core.estimators.bottleneck.bounds import replica_cap
+from agentscaler.core.learn import build_context
 from agentscaler.core.model.load import Backlog
 from agentscaler.core.model.observation import Observation
 from agentscaler.core.model.policy import WorkerPolicy
@@ -15,7 +17,7 @@ from agentscaler.stored import stored_state
 from tests.support.core import closed_loop
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.queue_worker import SLOTS, worker
-from tests.support.core.worlds import POLICY, Loop, blind
+from tests.support.core.worlds import POLICY, Loop, blind, observe
 from tests.support.effort import SEED, seed_cases
 
 pytestmark = pytest.mark.slow
@@ -305,6 +307,14 @@ def replicas_after(loop, **signals):
 @pytest.mark.parametrize("queued", [100, 10_000])
 def test_the_length_of_the_queue_justifies_no_pod(queued):
     assert replicas_after(hanging(), queue_depth=queued) == 7
+
+
+def test_a_limit_removes_the_added_pods_but_not_the_usual_ones():
+    loop = hanging()
+    signals = HANGING | {"queue_depth": 36, "in_flight": 6, "request_rate_60": 0.3, "worker_limit": 8}
+    ctx = build_context(loop.policy, loop.target, observe(loop.now, **signals), loop.state, loop.now)
+    limiting = replace(loop.state.backlog, limit=6, workers=8, usual_goodput=0.3, patience_seconds=120)
+    assert replica_cap(replace(ctx, state=replace(ctx.state, backlog=limiting))) == SHARED["usual_pods"]
 
 
 def test_more_arrivals_get_their_pods_during_a_backlog():
