@@ -178,12 +178,15 @@ def test_evidence_removes_a_false_ceiling_from_an_earlier_version(shared):
 
 def seconds_to_lose_the_ceiling(seed):
     service = steady(POOL, 4, pods=1, seed=seed).run(400)
+    if not service.state.capacity.ceiling:  # Finding it takes two to seven minutes, depending on the seed.
+        service.run(60)
     ceiling = service.state.capacity.ceiling
+    started_at = service.now + 15
     service.agent.pool, service.agent.image = inf, "agent:2"
     assert service.run(15).state.capacity.ceiling == ceiling == pytest.approx(4, rel=0.25)
     while service.state.capacity.ceiling and service.now < 2000:
         service.run(15)
-    return service.now - 415
+    return service.now - started_at
 
 
 @pytest.mark.full
