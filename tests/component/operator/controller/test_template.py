@@ -14,6 +14,7 @@ from agentscaler.api.crd import API_VERSION, KIND
 from agentscaler.controller.apply.deployment_writer import DeploymentWriter
 from agentscaler.controller.status.facts import Delivered, DeliveryState, Inputs
 from agentscaler.controller.write_progress import WriteProgress
+from agentscaler.core.model.state import ControllerState
 from agentscaler.kube.client.api import KubeApi
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
 from agentscaler.kube.manifests.owned_objects import NAME_LABEL, deployment
@@ -161,6 +162,7 @@ class Bench:
         facts = deployment_of(response.json()) if response.ok else None
         live = SimpleNamespace(workload=facts, preserving_services=())
         plain = {"gate": None, "gate_args": NO_ARGS, "is_rolled_back": False, "unstated_urls": ()}
+        plain["previous_state"] = ControllerState()
         inputs = SimpleNamespace(record=self.record(template), now=self.now, live=live, **plain)
         delivered = Delivered(DeliveryState.REPORTED)
         built = await self.deployment_writer.ensure(cast("Inputs", inputs), delivered, 0, self.progress)
