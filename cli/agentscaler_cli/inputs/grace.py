@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from agentscaler.api.grace import period_for_measured
+from agentscaler.api.grace import MAX_GRACE_SECONDS, RUN_MARGIN, period_for_measured
 from agentscaler.files.manifest_objects import at
 from agentscaler.kube.read.live_state_parser import grace_seconds
 from agentscaler.signals.run_length import RunLength
@@ -38,5 +38,5 @@ def notes(subject: Subject) -> tuple[Note, ...]:
 
 def _is_too_short(longest: RunLength, present_seconds: float) -> bool:
     """Return whether the period may abort such a run. A new period costs a rollout, so a margin alone is no reason."""
-    needed_seconds = period_for_measured(longest.seconds)
-    return present_seconds < (needed_seconds if longest.is_lower_bound else min(longest.seconds, needed_seconds))
+    possible_seconds = RUN_MARGIN * longest.seconds if longest.is_lower_bound else longest.seconds
+    return present_seconds < min(possible_seconds, MAX_GRACE_SECONDS)

@@ -11,7 +11,7 @@ GATE_GRACE_SECONDS: Final = 600
 """The shortest default period of a pod with a gate. The Cluster Autoscaler grants no more by default."""
 MAX_GRACE_SECONDS: Final = 4 * 3600
 """The longest period that follows from measurements. It bounds the time for which a hanging run keeps a pod."""
-_RUN_MARGIN: Final = 2
+RUN_MARGIN: Final = 2
 """The factor on a measured run. A later run may be longer, and may first wait in the queue of its pod."""
 
 
@@ -22,4 +22,4 @@ def period_for_stated(seconds: int | None) -> int:
 
 def period_for_measured(seconds: float) -> int:
     """Return the grace period that the longest measured run calls for, in whole minutes."""
-    return min(60 * ceil(_RUN_MARGIN * seconds / 60), MAX_GRACE_SECONDS)
+    return min(60 * ceil(RUN_MARGIN * seconds / 60), MAX_GRACE_SECONDS)
