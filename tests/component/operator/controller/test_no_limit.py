@@ -11,6 +11,7 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.sidecar.running import args_of
 from agentscaler_gate.defaults import NO_LIMIT, WORKERS
 from tests.support.controller.gated import with_a_port
+from tests.support.controller.sleep_stage import RATES
 from tests.support.controller.stage import Stage
 
 FIXED = {"min": 1, "max": 1}
@@ -97,4 +98,5 @@ async def test_replicas_follow_the_load_of_pods_without_a_limit(stage: Stage, mo
     stage.apply(template=with_a_port(), gate={}, tuning={"replicas": {"max": 20}, "workers": {"mode": mode}})
     await stage.settle()
     serve(stage, 5.0 * WORKERS)
+    stage.agents.values |= dict.fromkeys(RATES, 5.0 * WORKERS)  # Without more completions, the runs would be hanging.
     await stage.until(lambda: stage.deployment()["spec"]["replicas"] >= 5, "a pod for each 8 runs")
