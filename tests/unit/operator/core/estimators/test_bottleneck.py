@@ -210,7 +210,7 @@ def test_a_burst_gets_the_pods_that_help(seed, shares, agent, rate, most):
 
 @pytest.mark.full
 def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_workers_fill():
-    """Over 10 % of the runs can fail if the service had a single pod, because its first steps add only one each."""
+    """Over 10 % of the runs can fail if the service had a single pod, because its first steps add few pods."""
     given = {"gate": {"shareQueue": True}, "tuning": {"replicas": {"min": 1, "max": 30}}}
     overall, later = [], []
     for seed in range(SEED, SEED + 7):
@@ -221,7 +221,7 @@ def test_an_agent_that_loses_its_proven_capacity_usually_gets_pods_before_its_wo
         later.append(service.figures(1900).failed_percent)
     assert median(overall) < 10, "a quarter of the runs fail without those pods"
     assert median(later) == 0
-    assert max(overall) < 25
+    assert max(overall) < 22
     assert max(later) < 12
 
 
