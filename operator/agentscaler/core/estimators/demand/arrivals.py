@@ -99,8 +99,9 @@ def _estimated_rates(ctx: DecisionContext, load: Sample, earlier: list[Work]) ->
 
     previous = closest(RECENT_WINDOW_SECONDS)
     seconds = load.at - previous.at
-    # About n runs end and as many arrive, and each moves the load by one. Runs that both start and end between the two
-    # scrapes do not move it, so n is at most the previous load.
-    moves = 2.0 * min(completion_rate * seconds, previous.value)
+    # Each run that ends or arrives moves the load by one. During a hang, runs arrive although none ends. Runs that both
+    # start and end between the two scrapes do not move the load, so each number is at most the previous load.
+    earlier_arrival_rate = max([completion_rate, *(work.minute_arrival_rate for work in earlier[:1])])
+    moves = sum(min(rate * seconds, previous.value) for rate in (completion_rate, earlier_arrival_rate))
     least_jump = ESTIMATED_JUMP_SIGMAS * sqrt(moves + 1.0) / seconds
     return rate_since(previous), rate_since(closest(RATE_SECONDS)), least_jump
