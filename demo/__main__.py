@@ -21,8 +21,8 @@ from types import FrameType
 import requests
 from rich.console import Console
 
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.simulation_extra import extra
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.simulation_extra import extra
 from demo.goals import is_reached
 from demo.judge import Span
 from demo.observed import Observations

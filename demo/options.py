@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.simulation_extra import extra
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.simulation_extra import extra
 from demo.plan import PHASES, SHORT_PHASES, Script
 
 

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import numpy as np
 
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.formatting import age
 from agentscaler_cli.simulate.traces.recording import Rates, Recording
 from agentscaler_cli.simulate.traces.table import Floats, TraceError
 from agentscaler_cli.simulate.traces.trace import read
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.formatting import age
 from demo.plan import QUIET_RATE, SEED, TIME_SCALE, Phase, Script
 
 PARTS = 6

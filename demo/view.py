@@ -15,8 +15,8 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from agentscaler_cli.common.formatting import age, coloured, quantity
 from agentscaler_cli.subcommands.inspection.status import signal_table, table
+from agentscaler_cli.terminal.formatting import age, coloured, quantity
 from demo.observed import Json, Observations, describe_ceiling
 
 SHOWN_EVENTS = 9

@@ -11,7 +11,7 @@ from agentscaler.core.model.observation import Health, Observation, Signal, Sign
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 
 INTERVAL_SECONDS: Final = 15
 _CONTAINER: Final = {"name": "agent", "image": "agent", "ports": [{"name": "http", "containerPort": 8000}]}

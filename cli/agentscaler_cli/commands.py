@@ -10,7 +10,7 @@ import typer
 from typer.main import get_command
 
 from agentscaler import __version__
-from agentscaler_cli.common.switches import Command, Group, TakesSeveralValues
+from agentscaler_cli.terminal.switches import Command, Group, TakesSeveralValues
 
 
 class Entry(NamedTuple):

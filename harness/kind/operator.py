@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 
 import yaml
 
-from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.common.port_forward import NotForwardedError
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.port_forward import NotForwardedError
 from harness import tools
 from harness.kind.cluster import PROMETHEUS_URL, KindCluster
 from harness.kind.stages import stage

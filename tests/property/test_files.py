@@ -17,11 +17,11 @@ from typer.testing import CliRunner
 from agentscaler.files.yaml_files import documents, dumped
 from agentscaler.stored.decision_records import to_json
 from agentscaler_cli.commands import app
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.manifest import policy_of, read_manifest
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.engine.workload import draw
 from agentscaler_cli.simulate.traces.trace import TraceError, read
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.manifest import policy_of, read_manifest
 from benchmarks.commands import inputs
 from tests.support.cli.records import record
 from tests.support.effort import seed_cases

@@ -13,8 +13,8 @@ from typing import Any, Final
 from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of, same_namespace, title
 from agentscaler.kube.read.affinity import ANNOTATION, affinity_setting, sticky_annotation
 from agentscaler.sidecar.running import args_of, sidecar_of
-from agentscaler_cli.inject.ports import services_of
 from agentscaler_cli.inject.stream import Stream
+from agentscaler_cli.workload.ports import services_of
 
 _ROUTES: Final = ("Ingress", "HTTPRoute", "Route", "IngressRoute", "TraefikService", "HTTPProxy", "Mapping")
 """The kinds that name the Services to which they send requests."""

@@ -21,7 +21,7 @@ from agentscaler.sidecar.peers import add_routing
 from agentscaler.sidecar.running import args_of, container_fields, difference, image_of, sidecar_of, wanted_args
 from agentscaler.sidecar.shutdown import GRACE_FIELD
 from agentscaler_cli.inject.port_name import PORT_NAME
-from agentscaler_cli.inject.ports import pod_ports, tcp_ports
+from agentscaler_cli.workload.ports import pod_ports, tcp_ports
 
 _BY_NAME: Final = frozenset({"containers", "initContainers", "volumes"})
 """Lists that a strategic merge patch merges by name, and whose order does not matter here."""

@@ -8,7 +8,7 @@ from typing import Final
 from agentscaler.files.manifest_objects import Body, at, namespace_of, same_namespace, selects, title
 from agentscaler.sidecar.args import ADMIN_PORT
 from agentscaler.sidecar.container import ADMIN_PORT_NAME
-from agentscaler_cli.inject.ports import tcp_ports
+from agentscaler_cli.workload.ports import tcp_ports
 
 _NAMESPACE_LABEL: Final = "kubernetes.io/metadata.name"
 

@@ -16,8 +16,8 @@ from typing import Final
 
 from agentscaler.files.manifest_objects import Body, title
 from agentscaler.sidecar.running import args_of, sidecar_of
-from agentscaler_cli.inject.ports import pod_ports, services_of, target_of, tcp_ports
 from agentscaler_cli.inject.stream import InjectError
+from agentscaler_cli.workload.ports import pod_ports, services_of, target_of, tcp_ports
 
 PORT_NAME: Final = "gate"
 

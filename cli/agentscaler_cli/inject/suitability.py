@@ -8,8 +8,8 @@ from typing import Any, Final, NamedTuple
 
 from agentscaler.files.manifest_objects import Body, at, name_of, same_namespace, title
 from agentscaler.sidecar.container import HTTP2
-from agentscaler_cli.inject.ports import is_for_metrics, service_ports
 from agentscaler_cli.inject.stream import InjectError
+from agentscaler_cli.workload.ports import is_for_metrics, service_ports
 
 KINDS: Final = ("Ingress", "GRPCRoute")
 """The kinds that can declare the protocol of a Service."""

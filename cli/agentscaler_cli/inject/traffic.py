@@ -16,8 +16,8 @@ from agentscaler.kube.read.client_addresses import hidden_addresses, hiding_port
 from agentscaler.sidecar.args import LISTEN_PORT
 from agentscaler.sidecar.running import args_of
 from agentscaler_cli.inject import mesh_policies, network_policies
-from agentscaler_cli.inject.ports import is_for_metrics, pod_ports, serves, services_of, target_of, tcp_ports
 from agentscaler_cli.inject.stream import InjectError
+from agentscaler_cli.workload.ports import is_for_metrics, pod_ports, serves, services_of, target_of, tcp_ports
 
 POLICY_KINDS: Final = (
     *("NetworkPolicy", "AuthorizationPolicy", "PeerAuthentication", "Sidecar", "EnvoyFilter", "Server"),

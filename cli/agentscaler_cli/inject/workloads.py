@@ -38,10 +38,10 @@ from agentscaler_cli.inject import affinity, suitability, termination
 from agentscaler_cli.inject.gate_patch import unfollowed
 from agentscaler_cli.inject.index import Index
 from agentscaler_cli.inject.port_name import UnnamedPort, settle_name
-from agentscaler_cli.inject.ports import served_port, services_of, tcp_ports
 from agentscaler_cli.inject.replica_count import AUTOSCALERS, release_count
 from agentscaler_cli.inject.stream import InjectError, Stream
 from agentscaler_cli.inject.traffic import POLICY_KINDS, client_address_problem, route_to_gate
+from agentscaler_cli.workload.ports import served_port, services_of, tcp_ports
 
 DEFAULT_IMAGE: Final = f"agentscaler.dev/operator:{__version__}"
 

@@ -7,8 +7,8 @@ from typing import Final
 from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of, title
 from agentscaler.files.yaml_files import dumped
 from agentscaler_cli.adopt.notes import Note
-from agentscaler_cli.inject.ports import is_for_metrics, pod_ports
 from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.workload.ports import is_for_metrics, pod_ports
 
 _USUAL_LABELS: Final = {"release": "kube-prometheus-stack"}
 _ASSUMPTION: Final = "What follows assumes that they have no metrics."

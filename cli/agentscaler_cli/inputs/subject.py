@@ -13,8 +13,8 @@ from agentscaler.api.agent import agent as default_agent
 from agentscaler.files.manifest_objects import Body, at
 from agentscaler.signals.survey import Survey
 from agentscaler_cli.adopt.draft import Draft
-from agentscaler_cli.inject.ports import served_port
 from agentscaler_cli.inject.suitability import worker_sign
+from agentscaler_cli.workload.ports import served_port
 
 _REFERENCE: Final = re.compile(r"\$[({]?(\w+)[)}]?")
 

@@ -11,8 +11,8 @@ from typing import Annotated, Any
 
 import typer
 
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.common_options import Kubeconfig, fail
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.options import Kubeconfig
 
 
 class LogFormat(StrEnum):

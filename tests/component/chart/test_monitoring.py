@@ -23,8 +23,8 @@ from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.telemetry.object_metrics import ObjectGauges
 from agentscaler.telemetry.object_trials import ReplicaGauges
-from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.common.trial_recording import recording_warning
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.trial_recording import recording_warning
 from demo.plan import manifest
 from hack import dashboard
 from harness import tools

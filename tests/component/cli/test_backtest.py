@@ -12,8 +12,8 @@ import pytest
 import yaml
 from typer.testing import CliRunner, Result
 
+from agentscaler_cli.access import archive
 from agentscaler_cli.commands import app
-from agentscaler_cli.common import archive
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from tests.support.signals.stage import NOW, STEP_SECONDS, StagedSeries

@@ -13,8 +13,8 @@ from typing import Any
 import pytest
 import yaml
 
-from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.common.operator_records import records
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.operator_records import records
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, Process, free_port, serves, wait_until

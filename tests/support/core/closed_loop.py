@@ -27,7 +27,7 @@ from agentscaler.core.model.policy import QuantileObjective
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.core.sizing.replacement import pod_memory_lookback
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from agentscaler_runtime.cohorts import MAX_WAIT_SHARE
 from tests.support.effort import SEED
 

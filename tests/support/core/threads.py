@@ -22,7 +22,7 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.signals.evaluation.cross_checks import withdraw_counters
 from agentscaler.signals.evaluation.derived import running_work
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from tests.support.effort import SEED
 
 EPOCH = 1_800_000_000.0

@@ -11,11 +11,11 @@ from xml.etree import ElementTree as ET
 import pytest
 
 from agentscaler.api.grace import GATE_GRACE_SECONDS
-from agentscaler_cli.common.manifest import policy_of
 from agentscaler_cli.simulate.engine.model import Routing, ServiceModel, Variant, Workers
 from agentscaler_cli.simulate.policies import Static, make
 from agentscaler_cli.simulate.run import simulate
 from agentscaler_cli.simulate.score import Row
+from agentscaler_cli.terminal.manifest import policy_of
 from benchmarks.control import bars, cells, plot, scenario_report, table
 from benchmarks.control.bars import Bar
 from benchmarks.control.bench import Only

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler_cli.common.formatting import age, format_breaker, format_cache, quantity, unix
+from agentscaler_cli.terminal.formatting import age, format_breaker, format_cache, quantity, unix
 
 
 @pytest.mark.parametrize(

@@ -7,8 +7,8 @@ from typing import Any
 
 from agentscaler.controller.status.document import rfc3339
 from agentscaler.stored.decision_records import to_json
-from agentscaler_cli.common.formatting import clock
 from agentscaler_cli.subcommands.inspection.history import changes, merged, table, wide_table
+from agentscaler_cli.terminal.formatting import clock
 from tests.support.cli.output import printed
 from tests.support.cli.records import record
 from tests.support.core.worlds import START

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from agentscaler.api.crd import API_VERSION, KIND
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.manifest import read_manifest
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.manifest import read_manifest
 from tests.support.api.corpus import owned, tuned
 
 VALID = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "writer"}, "spec": owned()}

@@ -17,10 +17,10 @@ import yaml
 from aiohttp import WSMsgType, web
 from typer.testing import CliRunner
 
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.operator_records import records
 from agentscaler_cli.commands import app
-from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.common.common_options import SERVICE
-from agentscaler_cli.common.operator_records import records
+from agentscaler_cli.terminal.options import SERVICE
 
 RECORD = {"decision": {"current": 1, "settings": 2}}
 

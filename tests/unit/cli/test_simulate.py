@@ -17,12 +17,12 @@ from typer.core import TyperCommand
 from typer.testing import CliRunner, Result
 
 from agentscaler_cli.commands import app
-from agentscaler_cli.common.switches import TakesSeveralValues
 from agentscaler_cli.simulate.engine.execution import Execution
 from agentscaler_cli.simulate.engine.model import Routing
 from agentscaler_cli.simulate.traces.columns import Values
 from agentscaler_cli.subcommands.simulation import progress, simulate_run
 from agentscaler_cli.subcommands.simulation.simulate_options import RoutingChoice, ValuesChoice
+from agentscaler_cli.terminal.switches import TakesSeveralValues
 from tests.support.api.corpus import owned
 from tests.support.effort import sampled
 

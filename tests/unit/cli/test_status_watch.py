@@ -12,8 +12,8 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord
 from agentscaler.telemetry.overview import Overview, of_record, of_status
-from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.subcommands.inspection.status_watch import frame, rendered, watch
+from agentscaler_cli.terminal.errors import CliError
 from tests.support.cli.output import BODY, NOW, printed
 from tests.support.core.worlds import PROVEN
 

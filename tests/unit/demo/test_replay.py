@@ -7,7 +7,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.terminal.errors import CliError
 from demo.judge import Span
 from demo.numbers import numbers
 from demo.observed import Observations

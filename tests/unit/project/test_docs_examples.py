@@ -14,7 +14,7 @@ import pytest
 
 from agentscaler.api.crd import KIND
 from agentscaler.files.yaml_files import documents
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from tests.support import ROOT
 from tests.support.docs_examples import EXAMPLES
 

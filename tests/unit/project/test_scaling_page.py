@@ -13,7 +13,7 @@ import pytest
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.memory import Footprint, Moments
 from agentscaler.core.model.state import ControllerState, Startup
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from tests.support import ROOT
 from tests.support.core.worlds import MEBIBYTE, TARGET, Loop
 

@@ -9,13 +9,14 @@ from typing import Annotated
 import typer
 
 from agentscaler.kube.client.errors import KubeError
+from agentscaler_cli.access.cluster import Cluster, cli_error
 from agentscaler_cli.adopt.convert import KINDS, convert
 from agentscaler_cli.adopt.draft import AdoptError, Draft
 from agentscaler_cli.adopt.notes import plain_lines, printable
-from agentscaler_cli.common.cluster import CliError, Cluster, cli_error
-from agentscaler_cli.common.common_options import Kubeconfig, Namespace, fail
-from agentscaler_cli.common.history_options import ConfigFile
-from agentscaler_cli.common.manifest import read_objects
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.history_options import ConfigFile
+from agentscaler_cli.terminal.manifest import read_objects
+from agentscaler_cli.terminal.options import Kubeconfig, Namespace
 
 
 def adopt(
@@ -67,8 +68,8 @@ def adopt(
         place, workload = _place_and_name(name, namespace) if name else ("", "")
         if name or finds_input:
             # These imports would double the time of `adopt -f`, which needs none of them.
-            from agentscaler_cli.common.live_autoscalers import convert_named, warn_if_adopted  # noqa: PLC0415
-            from agentscaler_cli.common.trial_recording import recording_warning  # noqa: PLC0415
+            from agentscaler_cli.access.trial_recording import recording_warning  # noqa: PLC0415
+            from agentscaler_cli.adopt.live import convert_named, warn_if_adopted  # noqa: PLC0415
             from agentscaler_cli.subcommands.adoption.find_input import add_input  # noqa: PLC0415
 
             with Cluster(kubeconfig) as cluster:

@@ -16,12 +16,13 @@ from agentscaler.signals.client.servers import Server
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import SignalRequest
 from agentscaler.signals.survey import Survey, SurveyError
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.prometheus import ServerOptions, Servers
+from agentscaler_cli.access.service import pod_pattern
 from agentscaler_cli.adopt.draft import Draft
-from agentscaler_cli.common import history_options
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.input_search import advise, read_workload
-from agentscaler_cli.common.service import pod_pattern
 from agentscaler_cli.inputs.advice import apply
+from agentscaler_cli.inputs.search import advise, read_workload
+from agentscaler_cli.terminal.errors import CliError
 
 _SCRAPE_SECONDS: Final = 15
 """A survey has no rate, so it does not depend on the real interval."""
@@ -36,7 +37,7 @@ def add_input(cluster: Cluster, draft: Draft, url: str | None, config: Path | No
     """
     spec = parse_spec(draft.spec)
     assert spec.scale_target_ref is not None
-    server = history_options.server(url, config, spec, _SCRAPE_SECONDS)
+    server = Servers(cluster, ServerOptions(url, config, _SCRAPE_SECONDS)).of(spec)
     namespace = draft.metadata.get("namespace") or cluster.namespace
     ref = WorkloadRef.of(spec.scale_target_ref)
     workload = read_workload(cluster, namespace, ref)

@@ -19,8 +19,7 @@ from agentscaler.sidecar.container import GateError, check_version
 from agentscaler.sidecar.egress import bypass_warning
 from agentscaler.sidecar.env_from import needed_config_maps, unread_warning
 from agentscaler.sidecar.running import args_of
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import fail
+from agentscaler_cli.access.cluster import Cluster
 from agentscaler_cli.inject.gate_patch import (
     check_client_addresses,
     check_unmanaged,
@@ -30,6 +29,7 @@ from agentscaler_cli.inject.gate_patch import (
     service_advice,
 )
 from agentscaler_cli.inject.termination import drain_warnings, short_grace_warning
+from agentscaler_cli.terminal.errors import CliError, fail
 from agentscaler_gate import command as gate_command
 from agentscaler_gate import flags as gate_flags
 

@@ -9,9 +9,10 @@ import typer
 
 from agentscaler.files.manifest_objects import Body, at, helm_release, name_of, title
 from agentscaler.kube.client.errors import Conflict, KubeError, NotFound
-from agentscaler_cli.common.cluster import CliError, Cluster, cli_error
-from agentscaler_cli.common.common_options import Kubeconfig, Namespace, fail
+from agentscaler_cli.access.cluster import Cluster, cli_error
 from agentscaler_cli.inject.handover import metadata_without_replicas, revision_without_replicas
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.options import Kubeconfig, Namespace
 
 _API: Final = {"deployment": "apps/v1", "statefulset": "apps/v1", "rollout": "argoproj.io/v1alpha1"}
 _ATTEMPTS: Final = 5

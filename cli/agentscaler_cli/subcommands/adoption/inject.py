@@ -12,12 +12,11 @@ import typer
 from agentscaler.api.crd import KIND
 from agentscaler.api.grace import GATE_GRACE_SECONDS
 from agentscaler.files.text_files import MARK, read_text
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.common_options import fail
-from agentscaler_cli.common.manifest import read_objects
 from agentscaler_cli.inject import workloads
 from agentscaler_cli.inject.kustomize import component
 from agentscaler_cli.inject.port_name import UnnamedPort
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.manifest import read_objects
 
 
 class Form(StrEnum):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from pathlib import Path
 from typing import Annotated, Final
@@ -10,18 +9,29 @@ from typing import Annotated, Final
 import typer
 
 from agentscaler.signals.client.servers import Server
-from agentscaler_cli.common.archive import Archive
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import Kubeconfig, Namespace, Output, OutputForm, fail
-from agentscaler_cli.common.history_options import ConfigFile, PrometheusUrl, ScrapeSeconds, duration, server
-from agentscaler_cli.common.output_files import writable
-from agentscaler_cli.common.service import Service, named_service, signal_request
-from agentscaler_cli.common.simulation_extra import extra
+from agentscaler_cli.access.archive import Archive
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.completion import Name
+from agentscaler_cli.access.prometheus import ServerOptions, Servers
+from agentscaler_cli.access.selection import agent_deployment
+from agentscaler_cli.access.service import Service, service, signal_request
 from agentscaler_cli.compare.differences import largest_differences
 from agentscaler_cli.compare.readiness import Present, missing
 from agentscaler_cli.compare.result import Result
 from agentscaler_cli.subcommands.comparison.output import as_json, print_result
 from agentscaler_cli.subcommands.comparison.sources import read_clients, read_present, read_record
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.history_options import ConfigFile, PrometheusUrl, ScrapeSeconds, duration
+from agentscaler_cli.terminal.options import (
+    SERVICE,
+    Context,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+    OutputForm,
+)
+from agentscaler_cli.terminal.output_files import writable
+from agentscaler_cli.terminal.simulation_extra import extra
 
 NOT_READY: Final = 1
 NO_ANSWER: Final = 2
@@ -30,7 +40,7 @@ NO_ANSWER: Final = 2
 
 def compare(
     *,
-    name: Annotated[str, typer.Argument(metavar="[NAMESPACE/]NAME", help="Name of the AgentDeployment.")],
+    name: Name,
     namespace: Namespace = None,
     since: Annotated[
         str,
@@ -38,12 +48,14 @@ def compare(
     ] = "7d",
     prometheus: PrometheusUrl = None,
     config: ConfigFile = None,
-    scrape_seconds: ScrapeSeconds = 15,
+    scrape_seconds: ScrapeSeconds = None,
     output: OutputForm = None,
     report: Annotated[
         Path | None, typer.Option(metavar="OUT.html", help="Also write a self-contained HTML report with a plot.")
     ] = None,
+    operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
     """Compare the recommendations of a dry run with the real replica count, and say whether to switch.
 
@@ -55,16 +67,17 @@ def compare(
         seconds = duration(since, shortest="1m", longest="90d")
         writable(report)
         reports = extra("agentscaler_cli.subcommands.comparison.report") if report else None
-        with Cluster(kubeconfig) as cluster:
-            found = named_service(cluster, namespace, name)
+        options = ServerOptions(prometheus, config, scrape_seconds, operator_service)
+        with Cluster(kubeconfig, context) as cluster, Servers(cluster, options) as servers:
+            found = service(cluster, agent_deployment(cluster, name, namespace))
             present = read_present(cluster, found)
-        result = _result(found, present, server(prometheus, config, found.spec, scrape_seconds), seconds)
+            result = _result(found, present, servers.of(found.spec), seconds)
         if reports:
             reports.write_report(report, result)
     except CliError as error:
         fail(CliError(str(error), exit_code=NO_ANSWER))
-    if output is Output.JSON:
-        print(json.dumps(as_json(result), indent=2))
+    if output is not None:
+        print(output.text(as_json(result)), end="")
     else:
         print_result(result)
     if not result.is_ready:

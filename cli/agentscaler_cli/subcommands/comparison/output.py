@@ -9,10 +9,10 @@ from typing import Any, Final, NamedTuple
 from rich.text import Text
 
 from agentscaler.core.model.wording import rounded
-from agentscaler_cli.common.formatting import DASH, age, clock, console, plain_table
 from agentscaler_cli.compare.objectives import DEFAULT_QUANTILE, Measured, Verdict
 from agentscaler_cli.compare.record import HOUR_SECONDS, Record
 from agentscaler_cli.compare.result import JudgedDifference, Result
+from agentscaler_cli.terminal.formatting import DASH, age, clock, console, plain_table
 
 READY: Final = "Result: ready to switch"
 NOT_READY: Final = "Result: do not switch yet"

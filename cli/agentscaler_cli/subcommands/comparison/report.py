@@ -7,12 +7,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Final
 
-from agentscaler_cli.common.output_files import write
 from agentscaler_cli.compare.record import Record, Stretch
 from agentscaler_cli.compare.result import Result
 from agentscaler_cli.simulate.report import page
 from agentscaler_cli.simulate.report.plot import COLOURS, GREY_BAND, Figure, band, line, panels, sign
 from agentscaler_cli.subcommands.comparison import output
+from agentscaler_cli.terminal.output_files import write
 
 _UNSEEN_BAND: Final = "rgba(230,159,0,0.25)"
 _MET_BAND: Final = "rgba(0,114,178,0.12)"

@@ -17,10 +17,10 @@ from agentscaler.kube.workloads.discovery import resource_of
 from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.signals.query.promql import as_label, quote
 from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
-from agentscaler_cli.common.archive import Archive, Period
-from agentscaler_cli.common.cluster import Cluster, cli_error
-from agentscaler_cli.common.outcomes import read_outcomes
-from agentscaler_cli.common.service import Service
+from agentscaler_cli.access.archive import Archive, Period
+from agentscaler_cli.access.cluster import Cluster, cli_error
+from agentscaler_cli.access.outcomes import read_outcomes
+from agentscaler_cli.access.service import Service
 from agentscaler_cli.compare.differences import Difference
 from agentscaler_cli.compare.manifests import replicas_source
 from agentscaler_cli.compare.objectives import DEFAULT_QUANTILE, judge_errors, judge_latency

@@ -10,23 +10,13 @@ from typing import Annotated, Any
 
 import typer
 
+from agentscaler.files.manifest_objects import name_of, namespace_of
 from agentscaler.policy.choices import DEFAULT_SERVER
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import (
-    NOT_YET,
-    SERVICE,
-    Kubeconfig,
-    Namespace,
-    OperatorService,
-    OperatorUrl,
-    Output,
-    OutputForm,
-    answered,
-    fail,
-)
-from agentscaler_cli.common.formatting import console, only_status
-from agentscaler_cli.common.operator_records import Found, overviews, records
-from agentscaler_cli.common.trial_recording import recording_warning
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.completion import Name
+from agentscaler_cli.access.operator_records import Found, overviews, records
+from agentscaler_cli.access.selection import agent_deployment
+from agentscaler_cli.access.trial_recording import recording_warning
 from agentscaler_cli.subcommands.inspection.explain import explained, from_record, from_status
 from agentscaler_cli.subcommands.inspection.grace_period import grace_lines
 from agentscaler_cli.subcommands.inspection.metrics import as_overrides, metric_lines
@@ -36,6 +26,20 @@ from agentscaler_cli.subcommands.inspection.pod_size import print_size, size_jso
 from agentscaler_cli.subcommands.inspection.status import row, signal_table, stalled_lines, table
 from agentscaler_cli.subcommands.inspection.status_watch import Frame, frame, watch
 from agentscaler_cli.subcommands.inspection.trial import counts_of_status, is_trial
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.formatting import console, only_status
+from agentscaler_cli.terminal.options import (
+    NOT_YET,
+    SERVICE,
+    Context,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+    OperatorUrl,
+    Output,
+    OutputForm,
+    answered,
+)
 
 
 def status(
@@ -62,6 +66,7 @@ def status(
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
     """Show the readiness, settings and last decision of AgentDeployments.
 
@@ -76,7 +81,7 @@ def status(
         _print_overrides(name, namespace, kubeconfig, has_other_output=watching or output is not None)
         return
     try:
-        with Cluster(kubeconfig) as cluster:
+        with Cluster(kubeconfig, context) as cluster:
             place = "" if all_namespaces else namespace or cluster.namespace
 
             def read() -> list[dict[str, Any]]:
@@ -200,13 +205,14 @@ def _latest(cluster: Cluster, namespace: str, name: str, url: str | None, servic
 
 def explain(
     *,
-    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
+    name: Name,
     namespace: Namespace = None,
     full: Annotated[bool, typer.Option("--full", help="Show every signal, step, condition and recent change.")] = False,
     output: OutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
     """Explain why an AgentDeployment has this many replicas, and what would change that.
 
@@ -216,11 +222,10 @@ def explain(
     operator's Service.
     """
     try:
-        with Cluster(kubeconfig) as cluster:
-            place = namespace or cluster.namespace
-            body = cluster.get(place, name)
+        with Cluster(kubeconfig, context) as cluster:
+            body = agent_deployment(cluster, name, namespace)
             found, shown = answered(
-                lambda: records(cluster, place, name, url=operator_url, service=operator_service),
+                lambda: records(cluster, namespace_of(body), name_of(body), url=operator_url, service=operator_service),
                 meanwhile=None
                 if output
                 else lambda: console().print(explained(from_status(body, missing=NOT_YET), full=full)),
@@ -228,8 +233,8 @@ def explain(
             advice = [] if output else _input_lines(cluster, body, found, operator_url, operator_service)
     except CliError as error:
         fail(error)
-    if output is Output.JSON:
-        print(json.dumps(found.newest or body.get("status", {}), indent=2))
+    if output is not None:
+        print(output.text(found.newest or body.get("status", {})), end="")
     elif found.newest is not None:
         console().print(explained(from_record(body, found.newest, found.moved), full=full))
     elif shown:

@@ -25,7 +25,7 @@ from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.search import Sign
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.wording import counted
-from agentscaler_cli.common.formatting import plain_table
+from agentscaler_cli.terminal.formatting import plain_table
 
 _MIN_RUNS: Final = 5
 """The mean of fewer runs is mostly noise."""

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from agentscaler.core.model.wording import counted
-from agentscaler_cli.common.formatting import age
+from agentscaler_cli.terminal.formatting import age
 
 
 def removal_lines(record: Mapping[str, Any]) -> tuple[str, ...]:

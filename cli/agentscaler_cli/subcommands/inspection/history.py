@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import time
 from dataclasses import asdict, dataclass, field, replace
 from datetime import UTC, datetime
@@ -16,21 +15,16 @@ from agentscaler.controller.status.last_decision import is_no_change
 from agentscaler.core.explanation.trial import comparison_in
 from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.wording import counted
+from agentscaler.files.manifest_objects import name_of, namespace_of
 from agentscaler.stored.settings_file import to_status
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import (
-    NOT_YET,
-    SERVICE,
-    Kubeconfig,
-    Namespace,
-    OperatorService,
-    OperatorUrl,
-    Output,
-    OutputForm,
-    answered,
-    fail,
-)
-from agentscaler_cli.common.formatting import (
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.completion import Name
+from agentscaler_cli.access.operator_records import records
+from agentscaler_cli.access.selection import agent_deployment
+from agentscaler_cli.subcommands.inspection.absent_settings import absent_settings, without_absent
+from agentscaler_cli.subcommands.inspection.trial import counts_of_record
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.formatting import (
     DASH,
     age,
     clock,
@@ -42,9 +36,17 @@ from agentscaler_cli.common.formatting import (
     sentence,
     unix,
 )
-from agentscaler_cli.common.operator_records import records
-from agentscaler_cli.subcommands.inspection.absent_settings import absent_settings, without_absent
-from agentscaler_cli.subcommands.inspection.trial import counts_of_record
+from agentscaler_cli.terminal.options import (
+    NOT_YET,
+    SERVICE,
+    Context,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+    OperatorUrl,
+    OutputForm,
+    answered,
+)
 
 _SETTINGS = TypeAdapter(Settings)
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
@@ -75,7 +77,7 @@ class Entry:
 
 def history(
     *,
-    name: Annotated[str, typer.Argument(help="Name of the AgentDeployment.")],
+    name: Name,
     namespace: Namespace = None,
     show_all: Annotated[bool, typer.Option("--all", help="Include decisions that changed nothing.")] = False,
     wide: Annotated[
@@ -85,6 +87,7 @@ def history(
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
     """Show the recent decisions for an AgentDeployment, oldest first: what changed and why.
 
@@ -92,17 +95,16 @@ def history(
     decisions that changed nothing.
     """
     try:
-        with Cluster(kubeconfig) as cluster:
-            place = namespace or cluster.namespace
-            body = cluster.get(place, name)
+        with Cluster(kubeconfig, context) as cluster:
+            body = agent_deployment(cluster, name, namespace)
             found, shown = answered(
-                lambda: records(cluster, place, name, url=operator_url, service=operator_service),
+                lambda: records(cluster, namespace_of(body), name_of(body), url=operator_url, service=operator_service),
                 meanwhile=None if output else lambda: _show(body, (), NOT_YET, show_all=show_all, wide=wide),
             )
     except CliError as error:
         fail(error)
-    if output is Output.JSON:
-        print(json.dumps([asdict(each) for each in merged(body, found.kept)], indent=2))
+    if output is not None:
+        print(output.text([asdict(each) for each in merged(body, found.kept)]), end="")
     elif shown and found.problem:
         console().print(only_status(found.problem))
     else:

@@ -11,8 +11,8 @@ from rich.text import Text
 from agentscaler.files.yaml_files import dumped
 from agentscaler.policy.mapping import INPUTS
 from agentscaler.signals.query.promql import matcher
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.formatting import plain_table
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.formatting import plain_table
 
 
 def metric_lines(body: Mapping[str, Any]) -> list[RenderableType]:

@@ -9,13 +9,14 @@ from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of
 from agentscaler.kube.client.errors import KubeError
 from agentscaler.kube.watch.store import project
 from agentscaler.policy import choices
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.operator_records import survey
 from agentscaler_cli.adopt.draft import AdoptError
+from agentscaler_cli.adopt.live import convert_workload
 from agentscaler_cli.adopt.notes import Note, plain_lines
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.input_search import advise, read_workload
-from agentscaler_cli.common.live_autoscalers import convert_workload
-from agentscaler_cli.common.operator_records import survey
 from agentscaler_cli.inputs.advice import as_patch
+from agentscaler_cli.inputs.search import advise, read_workload
+from agentscaler_cli.terminal.errors import CliError
 
 _WITHOUT_SERIES: Final = (Reason.WRONG_FRAMEWORK, Reason.SIGNALS_EMPTY, Reason.TARGETS_DOWN)
 

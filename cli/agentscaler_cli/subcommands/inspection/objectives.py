@@ -13,7 +13,7 @@ from agentscaler.core.estimators.slo.definitions import OBJECTIVES
 from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
 from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Health
-from agentscaler_cli.common.formatting import DASH, plain_table, quantity
+from agentscaler_cli.terminal.formatting import DASH, plain_table, quantity
 
 _SAME_REASON = "Unknown, for the same reason."
 

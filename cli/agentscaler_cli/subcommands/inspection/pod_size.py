@@ -12,7 +12,7 @@ from agentscaler.api.quantity import format_size
 from agentscaler.core.explanation.pod_size import PodSize, Resources, recommend_size
 from agentscaler.core.model.wording import counted
 from agentscaler.stored.decision_records import from_json
-from agentscaler_cli.common.formatting import DASH, console, plain_table
+from agentscaler_cli.terminal.formatting import DASH, console, plain_table
 
 TITLE = "Recommended size of the agent container"
 

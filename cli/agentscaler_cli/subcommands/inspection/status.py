@@ -10,7 +10,8 @@ from rich.table import Table
 from rich.text import Text
 
 from agentscaler.telemetry.overview import Overview, of_status
-from agentscaler_cli.common.formatting import (
+from agentscaler_cli.subcommands.inspection.trial import counts_of_status, is_trial
+from agentscaler_cli.terminal.formatting import (
     DASH,
     age,
     coloured,
@@ -20,7 +21,6 @@ from agentscaler_cli.common.formatting import (
     quantity,
     unix,
 )
-from agentscaler_cli.subcommands.inspection.trial import counts_of_status, is_trial
 
 _PROBLEMS = (("Stalled", "True"), ("Ready", "False"), ("Conflict", "True"))
 """Conditions that need attention, worst first."""

@@ -14,9 +14,9 @@ from rich.live import Live
 from rich.text import Text
 
 from agentscaler.telemetry.overview import Overview
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.formatting import DASH, clock, coloured, console, plain_table, sentence
 from agentscaler_cli.subcommands.inspection.status import row
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.formatting import DASH, clock, coloured, console, plain_table, sentence
 
 _BOTTLENECKS: Final = (
     "Dead",

@@ -7,9 +7,15 @@ from typing import Annotated
 
 import typer
 
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import Kubeconfig, Namespace, fail
-from agentscaler_cli.common.history_options import (
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.completion import Name
+from agentscaler_cli.access.prometheus import ServerOptions, Servers
+from agentscaler_cli.access.selection import agent_deployment
+from agentscaler_cli.access.service import service
+from agentscaler_cli.subcommands.simulation.simulate import JsonFile, ReportFile
+from agentscaler_cli.subcommands.simulation.simulate_options import ConnectionClose, RoutingChoice, RoutingOption
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.history_options import (
     ConfigFile,
     PrometheusUrl,
     ScrapeSeconds,
@@ -17,17 +23,20 @@ from agentscaler_cli.common.history_options import (
     Until,
     duration,
     moment,
-    server,
 )
-from agentscaler_cli.common.service import named_service
-from agentscaler_cli.common.simulation_extra import extra
-from agentscaler_cli.subcommands.simulation.simulate import JsonFile, ReportFile
-from agentscaler_cli.subcommands.simulation.simulate_options import ConnectionClose, RoutingChoice, RoutingOption
+from agentscaler_cli.terminal.options import (
+    SERVICE,
+    Context,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+)
+from agentscaler_cli.terminal.simulation_extra import extra
 
 
 def backtest(
     *,
-    name: Annotated[str, typer.Argument(metavar="[NAMESPACE/]NAME", help="Name of the AgentDeployment.")],
+    name: Name,
     namespace: Namespace = None,
     since: Since = "7d",
     until: Until = None,
@@ -36,7 +45,7 @@ def backtest(
     ] = None,
     prometheus: PrometheusUrl = None,
     config: ConfigFile = None,
-    scrape_seconds: ScrapeSeconds = 15,
+    scrape_seconds: ScrapeSeconds = None,
     routing: RoutingOption = RoutingChoice.SHARED,
     connection_close: ConnectionClose = False,
     seeds: Annotated[
@@ -44,7 +53,9 @@ def backtest(
     ] = 3,
     json_file: JsonFile = None,
     report: ReportFile = None,
+    operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
     """Replay a service's load from Prometheus, and compare its policy with the HPA or with a changed manifest."""
     try:
@@ -54,19 +65,20 @@ def backtest(
         base = extra("agentscaler_cli.subcommands.simulation.simulate_variant").routed(
             routing, connection_close=connection_close
         )
-        with Cluster(kubeconfig) as cluster:
-            found = named_service(cluster, namespace, name)
-        work.run(
-            found,
-            server(prometheus, config, found.spec, scrape_seconds),
-            base,
-            seconds=seconds,
-            end=end,
-            changed=changed,
-            seeds=seeds,
-            json_file=json_file,
-            report=report,
-        )
+        options = ServerOptions(prometheus, config, scrape_seconds, operator_service)
+        with Cluster(kubeconfig, context) as cluster, Servers(cluster, options) as servers:
+            found = service(cluster, agent_deployment(cluster, name, namespace))
+            work.run(
+                found,
+                servers.of(found.spec),
+                base,
+                seconds=seconds,
+                end=end,
+                changed=changed,
+                seeds=seeds,
+                json_file=json_file,
+                report=report,
+            )
     except CliError as error:
         fail(error)
     except MemoryError:

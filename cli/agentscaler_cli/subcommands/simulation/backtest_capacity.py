@@ -14,7 +14,7 @@ from typing import Final
 import numpy as np
 
 from agentscaler.core.model.policy import NO_LIMIT, QuantileObjective
-from agentscaler_cli.common.outcomes import Outcomes
+from agentscaler_cli.access.outcomes import Outcomes
 from agentscaler_cli.simulate.backtest import Bools, History
 from agentscaler_cli.simulate.engine.model import ServiceModel
 from agentscaler_cli.simulate.engine.state import Floats

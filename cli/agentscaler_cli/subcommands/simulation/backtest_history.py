@@ -8,8 +8,8 @@ import numpy as np
 
 from agentscaler.core.model.observation import SignalName
 from agentscaler.signals.query import scrapes
-from agentscaler_cli.common.archive import Archive, Period
-from agentscaler_cli.common.outcomes import Outcomes
+from agentscaler_cli.access.archive import Archive, Period
+from agentscaler_cli.access.outcomes import Outcomes
 from agentscaler_cli.simulate.backtest import Bools, History
 
 WAITING_SCRAPE_SECONDS: Final = 1.0

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any, Final
 
-from agentscaler_cli.common.outcomes import Outcomes
+from agentscaler_cli.access.outcomes import Outcomes
 from agentscaler_cli.simulate.backtest import History, Span
 from agentscaler_cli.simulate.report.comparison import LOWER_BOUNDS
 from agentscaler_cli.simulate.score import ROW_FIELDS

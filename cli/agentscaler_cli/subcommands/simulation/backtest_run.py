@@ -11,13 +11,9 @@ from agentscaler.core.model.wording import counted
 from agentscaler.files import limits
 from agentscaler.policy.resolve import resolve
 from agentscaler.signals.client.servers import Server
-from agentscaler_cli.common.archive import Archive, Period, period
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.formatting import clock
-from agentscaler_cli.common.manifest import read_manifest, spec_of
-from agentscaler_cli.common.outcomes import read_outcomes
-from agentscaler_cli.common.output_files import writable
-from agentscaler_cli.common.service import Service, signal_request
+from agentscaler_cli.access.archive import Archive, Period, period
+from agentscaler_cli.access.outcomes import read_outcomes
+from agentscaler_cli.access.service import Service, signal_request
 from agentscaler_cli.simulate.backtest import Bools, History, Span, holes, judged, max_requests
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.engine.world import TooManyPodsError
@@ -42,6 +38,10 @@ from agentscaler_cli.subcommands.simulation.backtest_simulation import (
 from agentscaler_cli.subcommands.simulation.comparison_output import screen, table, write_report, write_rows
 from agentscaler_cli.subcommands.simulation.progress import bar
 from agentscaler_cli.subcommands.simulation.simulate_variant import routing_note
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.formatting import clock
+from agentscaler_cli.terminal.manifest import read_manifest, spec_of
+from agentscaler_cli.terminal.output_files import writable
 
 
 def run(

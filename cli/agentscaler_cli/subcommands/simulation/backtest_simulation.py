@@ -11,9 +11,8 @@ import numpy as np
 
 from agentscaler.core.model.policy import Mode, Policy
 from agentscaler.core.model.wording import counted
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.outcomes import Outcomes
-from agentscaler_cli.common.service import Service
+from agentscaler_cli.access.outcomes import Outcomes
+from agentscaler_cli.access.service import Service
 from agentscaler_cli.simulate.backtest import History, Span, fit_model, holes, max_requests, together, trace
 from agentscaler_cli.simulate.baselines.hpa import Hpa
 from agentscaler_cli.simulate.compare import Contestant, Done, compare, operator_contestant
@@ -25,6 +24,7 @@ from agentscaler_cli.subcommands.simulation.backtest_capacity import Capacity, c
 from agentscaler_cli.subcommands.simulation.backtest_policies import RECORDED_PODS, RecordedPods, UngatedOperator
 from agentscaler_cli.subcommands.simulation.backtest_recorded import Recorded, recorded
 from agentscaler_cli.subcommands.simulation.progress import Bar, bar, chooses_interpreter
+from agentscaler_cli.terminal.errors import CliError
 
 CURRENT: Final = "agentscaler"
 HPA: Final = "hpa-inflight"

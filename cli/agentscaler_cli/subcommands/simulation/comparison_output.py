@@ -11,12 +11,12 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.formatting import DASH, PIPE_WIDTH, console, plain_table
-from agentscaler_cli.common.manifest import is_manifest, policy_of, read_manifest
-from agentscaler_cli.common.output_files import write
 from agentscaler_cli.simulate.compare import Contestant, UnknownPolicyError, contestant, operator_contestant, usual
 from agentscaler_cli.simulate.report.comparison import Report, figure_text, means
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.formatting import DASH, PIPE_WIDTH, console, plain_table
+from agentscaler_cli.terminal.manifest import is_manifest, policy_of, read_manifest
+from agentscaler_cli.terminal.output_files import write
 
 _COLUMNS: Final = (
     ("violation_percent", "VIOLATIONS %"),

@@ -7,9 +7,6 @@ from typing import Annotated, Any
 
 import typer
 
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.common_options import fail
-from agentscaler_cli.common.simulation_extra import extra
 from agentscaler_cli.subcommands.simulation.simulate_options import (
     ConnectionClose,
     DecimalMark,
@@ -19,6 +16,8 @@ from agentscaler_cli.subcommands.simulation.simulate_options import (
     TraceOptions,
     ValuesChoice,
 )
+from agentscaler_cli.terminal.errors import CliError, fail
+from agentscaler_cli.terminal.simulation_extra import extra
 
 JsonFile = Annotated[
     str | None, typer.Option("--json", metavar="OUT", help="Write the results as JSON. Use - for standard output.")

@@ -8,8 +8,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from agentscaler.core.model.wording import counted
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.output_files import writable
 from agentscaler_cli.simulate.compare import SEARCH_SIMULATIONS, Contestant, compare, hindsight, recording, traces
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.engine.world import TooManyPodsError
@@ -29,6 +27,8 @@ from agentscaler_cli.subcommands.simulation.comparison_output import (
 from agentscaler_cli.subcommands.simulation.progress import Bar, bar, chooses_interpreter
 from agentscaler_cli.subcommands.simulation.simulate_options import DecimalMark, ServiceOptions, TraceOptions
 from agentscaler_cli.subcommands.simulation.simulate_variant import agent_notes, for_trace, routing_note, variant_of
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.output_files import writable
 
 MAX_NAMED: Final = 3
 

@@ -7,7 +7,6 @@ from math import inf, isfinite
 from typing import Final
 
 from agentscaler.core.model.wording import pluralized
-from agentscaler_cli.common.cluster import CliError
 from agentscaler_cli.simulate.engine.model import (
     MEGABYTE,
     Dependency,
@@ -20,6 +19,7 @@ from agentscaler_cli.simulate.engine.model import (
     Workers,
 )
 from agentscaler_cli.subcommands.simulation.simulate_options import RoutingChoice, ServiceOptions
+from agentscaler_cli.terminal.errors import CliError
 
 PAGE_CACHE_MB_PER_RUN: Final = 5.0
 _ROUTING: Final = {

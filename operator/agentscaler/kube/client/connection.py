@@ -65,22 +65,23 @@ def own_namespace() -> str:
         return ""
 
 
-def load_configuration(kubeconfig: str | None = None) -> client.Configuration:
+def load_configuration(kubeconfig: str | None = None, context: str | None = None) -> client.Configuration:
     """Load the API server's address and the credentials.
 
     Args:
         kubeconfig: Path of a kubeconfig. If None, use the ServiceAccount in a cluster, else KUBECONFIG or
             `~/.kube/config`.
+        context: A context of the kubeconfig, in place of the current one.
 
     Raises:
         kubernetes.config.ConfigException: No configuration was found, or it is invalid or unsupported.
     """
     configuration = client.Configuration(proxy="")  # the environment's proxy is considered later
-    if kubeconfig is not None:
+    if kubeconfig is not None or context is not None:
         try:
-            config.load_kube_config(kubeconfig, client_configuration=configuration)  # type: ignore[no-untyped-call]  # untyped library
+            config.load_kube_config(kubeconfig, context, client_configuration=configuration)  # type: ignore[no-untyped-call]  # untyped library
         except config.ConfigException as error:
-            raise config.ConfigException(f"kubeconfig {kubeconfig}: {error}") from error
+            raise config.ConfigException(f"kubeconfig {kubeconfig}: {error}" if kubeconfig else str(error)) from error
     else:
         try:
             config.load_incluster_config(configuration)  # type: ignore[no-untyped-call]  # untyped library

@@ -10,9 +10,10 @@ from unittest.mock import Mock
 import pytest
 from typer.testing import CliRunner, Result
 
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.operator_records import overviews, survey
 from agentscaler_cli.commands import app
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.operator_records import overviews, survey
+from agentscaler_cli.terminal.errors import CliError
 from harness.cluster import ControlPlane
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.process.service import NAMESPACE, Service

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from agentscaler.core.model.observation import SignalName
-from agentscaler_cli.common.operator_records import Found
+from agentscaler_cli.access.operator_records import Found
 from tests.support.cli.invocation import invoke
 from tests.support.controller.stage import Stage
 

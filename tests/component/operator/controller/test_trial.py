@@ -10,7 +10,7 @@ import pytest
 from agentscaler.core.model.observation import Health, SignalName
 from agentscaler.kube.client.paths import DEPLOYMENTS
 from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
-from agentscaler_cli.common.operator_records import Found
+from agentscaler_cli.access.operator_records import Found
 from tests.support.cli.invocation import invoke
 from tests.support.controller.stage import EVENTS, RATES, Stage
 

@@ -15,8 +15,8 @@ from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, PODS, 
 from agentscaler.kube.manifests.owned_objects import DELETION_COST
 from agentscaler.kube.workloads import discovery
 from agentscaler.stored.decision_records import from_json
-from agentscaler_cli.common.cluster import Cluster
-from agentscaler_cli.common.service import service
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.service import service
 from harness.process import WAIT_TIMEOUT_SECONDS, wait_until
 from tests.support.chart.helm import Helm
 from tests.support.controller.stage import RATES, Stage

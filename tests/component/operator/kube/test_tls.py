@@ -21,7 +21,7 @@ from agentscaler.signals.client.errors import Unreachable
 from agentscaler.signals.client.prometheus import PrometheusClient
 from agentscaler.signals.client.servers import Server
 from agentscaler.tls import verify_like_kubectl
-from agentscaler_cli.common import port_forward
+from agentscaler_cli.access import port_forward
 
 AUTHORITY = "basicConstraints=critical,CA:TRUE"
 CERTIFICATES = {

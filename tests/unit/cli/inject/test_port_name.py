@@ -7,7 +7,7 @@ import pytest
 
 from agentscaler.files.yaml_files import documents
 from agentscaler_cli.inject.gate_patch import gate_patch, service_advice
-from agentscaler_cli.inject.ports import pod_ports, target_of
+from agentscaler_cli.workload.ports import pod_ports, target_of
 from tests.support.inject.filter import WEB, injected, run
 from tests.support.inject.manifests import DEPLOYMENT, SERVICE, agent_deployment
 from tests.support.sidecar.adopted import adopting, deployment

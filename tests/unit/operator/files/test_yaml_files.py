@@ -12,9 +12,9 @@ import yaml
 from agentscaler.files.text_files import read_lines
 from agentscaler.files.yaml_files import documents, dumped
 from agentscaler.operator_settings import load
-from agentscaler_cli.common.cluster import CliError
-from agentscaler_cli.common.manifest import policy_of, read_manifest
 from agentscaler_cli.subcommands.inspection.replay import parse
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.manifest import policy_of, read_manifest
 from tests.support.api.corpus import owned
 
 MANIFEST = """\

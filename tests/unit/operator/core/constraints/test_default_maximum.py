@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import ConditionType, Reason
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from tests.support.core.worlds import BUSY, TARGET, Loop, condition
 
 ADOPTED = {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "support"}}

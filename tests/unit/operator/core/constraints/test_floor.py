@@ -16,7 +16,7 @@ from agentscaler.core.model.runs import NO_RUNS, ReleaseRuns
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Standby, Target
 from agentscaler.stored import stored_state
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from tests.support.core.worlds import START, Loop, blind, condition, observe
 
 FOUND = 6

@@ -10,7 +10,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.model.settings import Cache
 from agentscaler.core.model.state import ControllerState
 from agentscaler.stored import stored_state
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, TARGET, Loop, cache_bytes, workers
 
 GATE = {"providers": ["openai"], "cache": {}}

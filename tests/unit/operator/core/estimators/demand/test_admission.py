@@ -10,7 +10,7 @@ from agentscaler.core.model.open_calls import CallLevel, Knee
 from agentscaler.core.model.policy import DEFAULT_QUEUE_SIZE, Mode, ReplicaPolicy, WorkerPolicy
 from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Pod
-from agentscaler_cli.common.manifest import policy_of
+from agentscaler_cli.terminal.manifest import policy_of
 from agentscaler_gate.defaults import QUEUE_SIZE
 from tests.support.api.corpus import owned
 from tests.support.core.worlds import FOOTPRINT, MEBIBYTE, POLICY, TARGET, Loop

@@ -17,7 +17,7 @@ from agentscaler.files.manifest_objects import closest
 from agentscaler.files.text_files import read_text, source_of
 from agentscaler.files.yaml_files import documents, objects_in, single_kind, split, stated_kinds, syntax_error
 from agentscaler.policy.resolve import resolve
-from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.terminal.errors import CliError
 
 SUFFIXES = (".yaml", ".yml", ".json")
 _TOP_LEVEL_KEYS = ("apiVersion", "kind", "metadata", "spec", "status")

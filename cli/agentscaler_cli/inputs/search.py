@@ -13,12 +13,13 @@ from agentscaler.kube.watch.store import project
 from agentscaler.kube.workloads.discovery import UnscalableKindError, resource_of
 from agentscaler.kube.workloads.reference import WorkloadRef
 from agentscaler.signals.survey import Survey
+from agentscaler_cli.access.cluster import Cluster
 from agentscaler_cli.adopt.draft import Draft
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.inject.ports import serves
 from agentscaler_cli.inputs.advice import Advice
 from agentscaler_cli.inputs.choice import choose
 from agentscaler_cli.inputs.subject import Subject, agent_of
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.workload.ports import serves
 
 _CLAIMS: Final = Resource("", "v1", "persistentvolumeclaims")
 

@@ -27,8 +27,9 @@ from agentscaler.policy.resolve import resolve
 from agentscaler.sidecar.shutdown import with_grace_period
 from agentscaler.signals.query.request import SignalRequest, overrides_of
 from agentscaler.stored import stored_state
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.manifest import spec_of
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.manifest import spec_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,23 +58,13 @@ class Service:
         return f"{self.namespace}/{self.name}"
 
 
-def named_service(cluster: Cluster, namespace: str | None, argument: str) -> Service:
-    """Read the object that a command's argument names, as NAME or NAMESPACE/NAME.
+def service(cluster: Cluster, body: dict[str, Any]) -> Service:
+    """Read the workload of an AgentDeployment, and the pod startup time that the operator has learned.
 
     Raises:
-        CliError: The object does not exist, or its spec is invalid.
+        CliError: Its spec is invalid.
     """
-    place, _, name = argument.rpartition("/")
-    return service(cluster, place or namespace or cluster.namespace, name)
-
-
-def service(cluster: Cluster, namespace: str, name: str) -> Service:
-    """Read the object, its workload, and the pod startup time that the operator has learned.
-
-    Raises:
-        CliError: The object does not exist, or its spec is invalid.
-    """
-    body = cluster.get(namespace, name)
+    namespace = body["metadata"]["namespace"]
     spec = spec_of(body)
     found = mapping.from_status(body.get("status") or {})
     ref = project(body).target
@@ -92,7 +83,7 @@ def service(cluster: Cluster, namespace: str, name: str) -> Service:
         grace = grace_seconds(with_grace_period(pods, spec.gate, stated_job_seconds(project(body))))
     return Service(
         namespace=namespace,
-        name=name,
+        name=body["metadata"]["name"],
         spec=mapping.with_metrics(spec, found),
         policy=resolve(spec, found).policy,
         found_metrics=found,

@@ -18,7 +18,7 @@ from agentscaler.signals.query import templates
 from agentscaler.signals.query.item import Item, along
 from agentscaler.signals.query.promql import Dialect
 from agentscaler.signals.query.scrapes import UP
-from agentscaler_cli.common.archive import Archive, Period
+from agentscaler_cli.access.archive import Archive, Period
 
 _WINDOW_SECONDS: Final = 60
 """The window of `SignalName.REQUEST_RATE_60`. The totals of a period are passed on as if they were its rates."""

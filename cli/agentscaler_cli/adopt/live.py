@@ -8,10 +8,11 @@ from agentscaler.api.crd import API_VERSION
 from agentscaler.files.manifest_objects import at, name_of, title
 from agentscaler.files.yaml_files import objects_in
 from agentscaler.kube.client.errors import NotFound
+from agentscaler_cli.access.cluster import Cluster
 from agentscaler_cli.adopt.convert import convert, keda_owner, without_autoscaler
 from agentscaler_cli.adopt.draft import Body, Draft
 from agentscaler_cli.adopt.notes import Note
-from agentscaler_cli.common.cluster import CliError, Cluster
+from agentscaler_cli.terminal.errors import CliError
 
 _AUTOSCALERS: Final = (("keda.sh/v1alpha1", "scaledobjects"), ("autoscaling/v2", "horizontalpodautoscalers"))
 

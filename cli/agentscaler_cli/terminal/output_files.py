@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.terminal.errors import CliError
 
 
 def write(file: Path, text: str) -> None:

@@ -21,8 +21,9 @@ from agentscaler.kube.client.paths import PODS, Resource
 from agentscaler.signals.survey import Survey
 from agentscaler.telemetry.http_server import SURVEY
 from agentscaler.telemetry.overview import Overview
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.port_forward import ForwardDeniedError, NotForwardedError
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.port_forward import ForwardDeniedError, NotForwardedError
+from agentscaler_cli.terminal.errors import CliError
 
 MAY_BE_DOWN = "The operator may be down. If it is, nothing scales, and these values are old."
 _SERVICE = re.compile(r"(?P<namespace>[a-z0-9-]+)/(?P<name>[a-z0-9-]+):(?P<port>[a-z0-9-]+)")
@@ -111,14 +112,23 @@ def survey(cluster: Cluster, namespace: str, name: str, *, url: str | None, serv
     return SURVEY.validate_python(response["survey"])
 
 
+def service_parts(service: str) -> tuple[str, str, str]:
+    """Split `NAMESPACE/NAME:PORT`.
+
+    Raises:
+        CliError: The text has another form.
+    """
+    match = _SERVICE.fullmatch(service)
+    if match is None:
+        raise CliError(f"--operator-service {service}: expected NAMESPACE/NAME:PORT", exit_code=2)
+    return match["namespace"], match["name"], match["port"]
+
+
 def _ask(cluster: Cluster, params: dict[str, str | int], url: str | None, service: str) -> tuple[Any, str]:
     """Return the response of /records, or None and why the Service did not provide it."""
     if url is not None:
         return _direct(f"{url.rstrip('/')}/records?{urlencode(params)}"), ""
-    match = _SERVICE.fullmatch(service)
-    if match is None:
-        raise CliError(f"--operator-service {service}: expected NAMESPACE/NAME:PORT", exit_code=2)
-    namespace, name, port = match["namespace"], match["name"], match["port"]
+    namespace, name, port = service_parts(service)
     proxy_error: KubeError | None = None
     for _ in range(_TRIES):
         try:

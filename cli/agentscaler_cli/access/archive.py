@@ -22,7 +22,7 @@ from agentscaler.signals.history import Past
 from agentscaler.signals.query.plan import plan
 from agentscaler.signals.query.promql import OBJECT, Dialect, tagged
 from agentscaler.signals.query.request import SignalRequest
-from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.terminal.errors import CliError
 
 POINTS_IN_QUERY: Final = 10_000
 """Prometheus returns at most 11,000 points per series."""

@@ -11,23 +11,13 @@ from agentscaler.files.manifest_objects import closest
 from agentscaler.kube.client.connection import Body, Connection, Request, load_configuration, own_namespace
 from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound, Throttled, Unauthorized, Unavailable
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
-from agentscaler_cli.common import port_forward
+from agentscaler_cli.access import port_forward
+from agentscaler_cli.terminal.errors import CliError
 
 TIMEOUT_SECONDS = (3.0, 15.0)
 RETRIES = 3
 MAX_WAIT_SECONDS = 2.0
 NO_CRD = "the CRD is not installed in this cluster: run `agentscaler crds | kubectl apply --server-side -f -`"
-
-
-class CliError(Exception):
-    """An error that the user has to fix. The message says how.
-
-    `exit_code` is 2 for invalid input and 1 for any other failure.
-    """
-
-    def __init__(self, message: str, *, exit_code: int = 1) -> None:
-        super().__init__(message)
-        self.exit_code = exit_code
 
 
 class Cluster:
@@ -37,15 +27,17 @@ class Cluster:
         CliError: The kubeconfig is missing or invalid.
     """
 
-    def __init__(self, kubeconfig: str | None = None) -> None:
+    def __init__(self, kubeconfig: str | None = None, context: str | None = None) -> None:
         try:
-            configuration = load_configuration(kubeconfig)
+            configuration = load_configuration(kubeconfig, context)
         except (config.ConfigException, OSError) as error:
-            raise CliError(
-                f"cannot load the kubeconfig: {error}; set KUBECONFIG or pass --kubeconfig FILE", exit_code=2
-            ) from error
+            remedy = "check --context" if context else "set KUBECONFIG or pass --kubeconfig FILE"
+            raise CliError(f"cannot load the kubeconfig: {error}; {remedy}", exit_code=2) from error
         self._connection = Connection(configuration, connections=1, timeout_seconds=TIMEOUT_SECONDS)
-        self.namespace = _namespace(kubeconfig)
+        self.namespace = _namespace(kubeconfig, context)
+        self.context = context
+        options = {"kubeconfig": kubeconfig, "context": context}
+        self.kubectl_options = [f"--{name}={value}" for name, value in options.items() if value]
 
     def __enter__(self) -> Self:
         return self
@@ -53,10 +45,10 @@ class Cluster:
     def __exit__(self, *_: object) -> None:
         self._connection.close()
 
-    def list(self, namespace: str) -> list[Body]:
+    def list(self, namespace: str, selector: str | None = None) -> list[Body]:
         """Return the objects in a namespace, or in all namespaces if it is empty, sorted by name."""
         try:
-            found = self.raw(AGENT_DEPLOYMENTS.path(namespace))["items"]
+            found = self.raw(AGENT_DEPLOYMENTS.path(namespace), {"labelSelector": selector or ""})["items"]
         except NotFound as error:
             raise CliError(NO_CRD) from error
         except KubeError as error:
@@ -103,6 +95,15 @@ class Cluster:
         """
         self._connection.call(Request("PATCH", path, body=changes, content_type="application/merge-patch+json"))
 
+    def apply(self, path: str, body: Body, manager: str) -> None:
+        """Apply on the server side, and take the fields from their other owners. The caller reports failures.
+
+        Raises:
+            KubeError: The request failed.
+        """
+        params: dict[str, str | int] = {"fieldManager": manager, "force": "true"}
+        self._connection.call(Request("PATCH", path, params, body, "application/apply-patch+yaml"))
+
     def forward(self, namespace: str, pod: str, port: int, path: str) -> tuple[int, Any]:
         """Send a GET request to a pod through a port-forward, and return the status and the JSON body.
 
@@ -123,10 +124,11 @@ def cli_error(error: KubeError) -> CliError:
     return CliError(str(error))
 
 
-def _namespace(kubeconfig: str | None) -> str:
-    """Return the namespace of the current context, as kubectl determines it."""
+def _namespace(kubeconfig: str | None, context: str | None) -> str:
+    """Return the namespace of a context, or of the current one, as kubectl determines it."""
     try:
-        context: dict[str, Any] = config.list_kube_config_contexts(kubeconfig)[1]  # type: ignore[no-untyped-call]  # untyped library
-        return str(context["context"].get("namespace") or "default")
+        contexts, current = config.list_kube_config_contexts(kubeconfig)  # type: ignore[no-untyped-call]  # untyped library
     except config.ConfigException:
         return own_namespace() or "default"
+    chosen = next((each for each in contexts if each["name"] == context), current)
+    return str(chosen["context"].get("namespace") or "default")

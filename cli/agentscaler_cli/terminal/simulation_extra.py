@@ -6,7 +6,7 @@ import importlib
 from types import ModuleType
 from typing import Final
 
-from agentscaler_cli.common.cluster import CliError
+from agentscaler_cli.terminal.errors import CliError
 
 PACKAGES: Final = frozenset({"numpy", "numba", "llvmlite", "plotly"})
 

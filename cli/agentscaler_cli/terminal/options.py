@@ -2,21 +2,28 @@
 
 from __future__ import annotations
 
-import sys
+import json
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
 from enum import StrEnum
-from typing import Annotated, NoReturn, TypeVar
+from typing import Annotated, Any, TypeVar
 
 import typer
 
-from agentscaler_cli.common.cluster import CliError
+from agentscaler.files.yaml_files import dumped
 
 
 class Output(StrEnum):
     """Machine-readable output formats."""
 
     JSON = "json"
+    YAML = "yaml"
+
+    def text(self, value: Any) -> str:
+        """Return a value in this format, with a final line break."""
+        text = json.dumps(value, indent=2)
+        # The detour turns enumerations and tuples into plain values.
+        return f"{text}\n" if self is Output.JSON else dumped(json.loads(text))
 
 
 Kubeconfig = Annotated[
@@ -26,6 +33,14 @@ Kubeconfig = Annotated[
         metavar="FILE",
         help="Kubeconfig file. Default: in-cluster credentials, then KUBECONFIG, then ~/.kube/config.",
     ),
+]
+Context = Annotated[
+    str | None,
+    typer.Option("--context", metavar="NAME", help="Context of the kubeconfig. Default: the current context."),
+]
+AllNamespaces = Annotated[bool, typer.Option("--all-namespaces", "-A", help="Select objects in all namespaces.")]
+Selector = Annotated[
+    str | None, typer.Option("--selector", "-l", metavar="LABELS", help="Select objects by label, such as team=search.")
 ]
 Namespace = Annotated[
     str | None,
@@ -63,9 +78,3 @@ def answered(ask: Callable[[], T], meanwhile: Callable[[], None] | None) -> tupl
         if shown and meanwhile is not None:
             meanwhile()
         return asked.result(), shown
-
-
-def fail(error: CliError) -> NoReturn:
-    """Print the error and exit with its exit code."""
-    print(f"agentscaler: {error}", file=sys.stderr)
-    sys.exit(error.exit_code)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from agentscaler.policy.choices import DEFAULT_SERVER
-from agentscaler_cli.common.cluster import CliError, Cluster
-from agentscaler_cli.common.common_options import SERVICE
-from agentscaler_cli.common.operator_records import is_recorded
+from agentscaler_cli.access.cluster import Cluster
+from agentscaler_cli.access.operator_records import is_recorded
+from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.options import SERVICE
 
 
 def recording_warning(

@@ -1,0 +1,1 @@
+"""What all commands share at the terminal: their options, errors, files and formatting."""

@@ -1,0 +1,1 @@
+"""One model of a workload for all commands."""
