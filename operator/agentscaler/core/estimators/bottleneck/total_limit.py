@@ -14,6 +14,11 @@ limit then lowers the goodput, and is undone.
 Example: runs usually take 10 s, and 4 pods completed 2 of them per second. With 8 pods and twice the runs in flight,
 only 1 run per second succeeds, and the others time out. By Little's law (runs in flight = rate * duration), 2 * 10 = 20
 runs made progress before. With headroom, the limit is 25 runs.
+
+The limit starts two to four minutes after the overload, and takes about two minutes to rise again. It may not start if
+the dependency loses most of its throughput, because that looks as if runs had become longer. It usually does not start
+if a fixed number of clients each wait for their response. It follows from the usual run time, so it is too low if each
+call to the dependency has also become slower.
 """
 
 from __future__ import annotations

@@ -8,6 +8,9 @@ varies by chance. The second one counts only after a *jump*, a rise that chance 
 
 Example: 0.4 runs per second have arrived in the last minute. In 10 s, that makes 4 runs, give or take 2. If 16 arrive
 instead, that is a jump, and the rate is 1.6.
+
+The operator reads counted arrivals every 5 s, and decides that often during a burst, unless the user has set the
+interval. With estimated arrivals, runs that hang can look like a burst.
 """
 
 from __future__ import annotations

@@ -13,6 +13,10 @@ pods. A release begins with its first pod. Until then, the old pods serve, and t
 
 Example: a service has runs of 8 s. Its next release answers the same requests with 202 in 80 ms. The signals still show
 the old runs, but the new pods show none. After the user adds a gate that counts the work, the first run is the proof.
+
+Quick failures are no proof, and neither are slow outliers. A request that stays open, a background run and a broker's
+queue are. If the exporter records every success as `2xx`, any quick request may have been a 202, so half of the
+requests must be slow.
 """
 
 from __future__ import annotations
