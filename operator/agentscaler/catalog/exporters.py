@@ -1,4 +1,10 @@
-"""The exporters of request metrics that the operator recognizes. To add one, add a row to `EXPORTERS`."""
+"""The exporters of request metrics that the operator recognizes. To add one, add a row to `EXPORTERS`.
+
+A row names a library only if a metric name proves it. Many libraries share the usual names, and are all `SHAPE`.
+
+Ingress proxies have no row, because their metrics can go silent in an overload. If streams hang until their clients
+give up, Traefik 3.7 shows no load and no errors, and a simulated service then shrank from 5 busy pods to 1.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,17 @@
-"""Chooses the exporter whose series the pods have, and maps each input to one of its metrics. Pure."""
+"""Chooses the exporter whose series the pods have, and maps each input to one of its metrics. Pure.
+
+A histogram with an unknown prefix could time the service's own calls. It is therefore used only if the pods have no
+other exporter, if it has HTTP status codes, if neither its prefix nor its labels suggest calls, and if no override of
+`requests` names another metric.
+
+A gauge without a label for the method or the path may count the scrape that reads it. It is used only once it has been
+0 in some pod of the current release.
+
+Some agents stream their runs over GET. A method *has runs* if it has enough requests that are not quick. If POST has
+runs, or had them in an earlier release, only POST counts. Otherwise all methods count, unless their requests are so
+long that they are probably idle streams. Long requests to a route that also takes POST are left out, because they are
+usually the return channel of a protocol such as MCP or Socket.IO.
+"""
 
 from __future__ import annotations
 

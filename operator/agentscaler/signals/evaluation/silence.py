@@ -8,6 +8,9 @@ series, the metric is right, and the others are idle. If none has them, the firs
 - Without either, the service is probably new, and its load stays unknown.
 
 Invariant: a wrong metric never makes a busy service look idle.
+
+A wrong mapping shows only under load. Missing series therefore never count as idle after a release has replaced busy
+pods, or for two minutes after a container has restarted.
 """
 
 from __future__ import annotations

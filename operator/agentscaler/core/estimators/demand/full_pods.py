@@ -13,6 +13,11 @@ Invariant: the need is at most the proven pods, `UNPROVEN_PODS`, and the pods fo
 
 Example: 3 pods run 4 jobs each, and 10 more jobs wait. The demand is 3 * 4 + 10 = 22 jobs, or 6 pods. If the 10 jobs
 still wait after those pods have started, 8 pods are tried. After that, the need is 3 pods again.
+
+The inference can be wrong. A job can wait several minutes if new jobs arrive as fast as new pods take them, if earlier
+pods were added in vain, or if the target per replica is above the jobs that a pod runs at a time. A rate-limited queue
+can shrink by chance just as pods start, and then keeps a few more pods. Templates that also count jobs which an idle
+pod could not take, such as Kafka's lag, get no inferred jobs.
 """
 
 from __future__ import annotations
