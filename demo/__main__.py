@@ -1,7 +1,8 @@
 """The entry point of `make demo`.
 
-KEEP=1 leaves everything running, OPERATOR=off runs without the operator, and TRACE=file replays a recorded load.
-JSON=file and REPORT=file.html save the results.
+FULL=1 adds a loss of metrics and a scale-in, which take 3 more minutes. KEEP=1 leaves everything running. OPERATOR=off
+runs without the operator, and so misses the objectives. TRACE=file replays the request rate of a trace's busiest hour
+in a few minutes, and COLUMN=name selects one of several rate columns. JSON=file and REPORT=file.html save the results.
 
 The exit code is 0 if all objectives, goals and checks were met, 1 if one was not, and 2 if the demo could not finish.
 """

@@ -1,4 +1,13 @@
-"""Turn the metrics history of a real service into loads and a model that can be simulated."""
+"""Turn the metrics history of a real service into loads and a model that can be simulated.
+
+- The arrivals of each minute follow from the completed, rejected, running and queued runs.
+- Durations are drawn from the duration histogram, without the waits in overloaded pods.
+- Runs that failed at a low load also fail in the simulation. Runs that a circuit breaker rejected are ignored.
+- The memory per run is a linear fit. If the load varied too little for one, the simulated workers stay fixed.
+- A run fails after it has waited for 60 s, unless an overload in the history shows another limit.
+
+Each period between two gaps in the history is simulated on its own, and starts with the pods that the service had.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Draw the arrival times of individual requests from rates and counts."""
+"""Draw the arrival times of individual requests from rates and counts.
+
+Arrivals at a rate are a Poisson process, unless the trace states that they are burstier.
+"""
 
 from __future__ import annotations
 

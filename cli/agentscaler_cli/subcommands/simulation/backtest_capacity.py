@@ -2,6 +2,16 @@
 
 A manifest or the history proposes each capacity. A proposal is only trusted if a simulation with the recorded pods
 reproduces the recorded latency and failures, so the rules here need not be right for every service.
+
+A worker limit that the pods report is used as it is, and `--with` changes it only for the row of that file. Otherwise
+the proposals are tried in this order:
+
+- `spec.tuning.workers.initial` in the file of `--with`, and then in the AgentDeployment.
+- The runs that the pods completed while they were overloaded, or missed the latency objective.
+- The most runs that a pod has had without slower runs or more failures, unless the latency objective was missed.
+
+The last two need a p95 within the histogram's buckets. If none fits, the command uses the stated one, and says how the
+simulation differs. Without an in-flight gauge, a pool that is always full can look like a pod with room to spare.
 """
 
 from __future__ import annotations
