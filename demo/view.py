@@ -15,7 +15,7 @@ from rich.progress_bar import ProgressBar
 from rich.table import Table
 from rich.text import Text
 
-from agentscaler_cli.subcommands.inspection.status import signal_table, table
+from agentscaler_cli.subcommands.inspection.status import row, settings_table, signal_table, table
 from agentscaler_cli.terminal.formatting import age, coloured, quantity
 from demo.observed import Json, Observations, describe_ceiling
 
@@ -67,9 +67,7 @@ class View:
         parts: list[RenderableType] = [self._head(), self._load()]
         if self._world.body:
             parts.append(Text(f"Concurrency ceiling: {describe_ceiling(self._world.ceiling_at(time.time()))}"))
-            parts.append(
-                Panel(table([self._world.body], with_namespace=False), title="AgentDeployment", title_align="left")
-            )
+            parts.append(Panel(self._object(), title="AgentDeployment", title_align="left"))
             parts.append(Panel(self._signals(), title="Signals", title_align="left"))
         elif not self._operator_on:
             size = self._world.sizes[-1] if self._world.sizes else None
@@ -100,6 +98,10 @@ class View:
             f"{failed} failed, latency p50 {_seconds(latency['p50'])} p95 {_seconds(latency['p95'])}, "
             f"over wait target {'-' if late is None else f'{late:.1%}'}"
         )
+
+    def _object(self) -> RenderableType:
+        shown = row(self._world.body)
+        return Group(table([shown], with_namespace=False), settings_table(shown))
 
     def _signals(self) -> RenderableType:
         """Render the relevant signals from the operator's latest decision record."""

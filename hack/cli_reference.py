@@ -16,7 +16,8 @@ from hack import cli_limits, markdown
 
 _INTRODUCTION: Final = """\
 The [Python package](../getting-started/install.md) installs the command `agentscaler`, which also works as
-`kubectl agentscaler`. `--version` prints the version, and `--help` describes any command."""
+`kubectl agentscaler`. `--version` prints the version, and `--help` describes any command.
+`--namespace`, `--context` and `--kubeconfig` can also precede the command."""
 
 
 def generate() -> str:
@@ -67,7 +68,7 @@ def _typer_rows(command: Any) -> Iterator[tuple[str, str]]:
             f"Environment variable: `{each.envvar}`." if each.envvar else "",
             "Required." if each.required else "",
         )
-        yield name, " ".join((markdown.escape(each.help or ""), *notes))
+        yield name, " ".join(filter(None, (markdown.escape(each.help or ""), *notes)))
 
 
 def _argument(parameter: Any) -> str:

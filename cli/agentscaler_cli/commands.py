@@ -31,9 +31,7 @@ _TRY: Final = "Try settings without changing a service"
 _OPERATE: Final = "Install and run the components"
 
 COMMANDS: Final = {
-    "status": Entry(
-        _INSPECT, "inspection.commands", "Show the readiness, settings and last decision of AgentDeployments."
-    ),
+    "status": Entry(_INSPECT, "inspection.commands", "Show the state of AgentDeployments, with the worst first."),
     "explain": Entry(
         _INSPECT,
         "inspection.commands",
@@ -92,6 +90,8 @@ COMMANDS: Final = {
     ),
 }
 """In the order in which `--help` lists them."""
+_GLOBAL_OPTIONS: Final = frozenset({"-n", "--namespace", "--context", "--kubeconfig"})
+"""As in kubectl, these can also precede the command."""
 
 
 def load(name: str) -> Any:
@@ -110,8 +110,30 @@ def load(name: str) -> Any:
     return get_command(single)
 
 
+def _count_global_options(args: list[str]) -> int:
+    """Return how many of the first arguments are global options and their values."""
+    count = 0
+    while count < len(args):
+        if args[count] in _GLOBAL_OPTIONS:
+            count += 2
+        elif args[count].startswith("-n") or args[count].partition("=")[0] in _GLOBAL_OPTIONS:
+            count += 1
+        else:
+            break
+    return count
+
+
 class _Program(Group):
     """Lists the commands by their summaries, and loads one when the arguments select it."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        """Pass kubectl's global options on to the command that follows them."""
+        count = _count_global_options(args)
+        options = args[:count]
+        rest = args[count:]
+        if rest and rest[0] in COMMANDS:
+            return super().parse_args(ctx, [rest[0], *options, *rest[1:]])
+        return super().parse_args(ctx, rest)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> tuple[str | None, Any, list[str]]:
         """Return the name of the selected command, the command and its arguments."""
@@ -123,7 +145,6 @@ app = typer.Typer(
     name="agentscaler",
     cls=_Program,
     no_args_is_help=True,
-    add_completion=False,
     pretty_exceptions_enable=False,
 )
 

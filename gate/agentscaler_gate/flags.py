@@ -297,3 +297,9 @@ def _add_action_flags(parser: ArgumentParser) -> None:
     section.add_argument(
         "--namespace", "-n", help="Namespace of the Deployment for --patch. Default: that of the current context."
     )
+    section.option("--context", "NAME", "Context of the kubeconfig. Default: the current context.")
+    section.option(
+        "--kubeconfig",
+        "FILE",
+        "Kubeconfig file. Default: in-cluster credentials, then KUBECONFIG, then ~/.kube/config.",
+    )

@@ -36,22 +36,6 @@ spec:
       type: integer
       jsonPath: .status.recommended.replicas
       description: Number of pods that mode Auto would use.
-    - name: Ready-Pods
-      type: integer
-      jsonPath: .status.readyReplicas
-      description: Number of ready pods.
-    - name: Progress
-      type: string
-      jsonPath: .status.conditions[?(@.type=="Reconciling")].reason
-      description: The change in progress, if any.
-    - name: Workers
-      type: integer
-      jsonPath: .status.settings.workers
-      description: Concurrency limit per pod.
-    - name: Cache
-      type: string
-      jsonPath: .status.settings.cache.size
-      description: Cache size per pod.
     - name: Diagnosis
       type: string
       jsonPath: .status.diagnosis
@@ -60,14 +44,35 @@ spec:
       type: string
       jsonPath: .status.missedObjectives
       description: The objectives that are missed.
-    - name: Reason
-      type: string
-      jsonPath: .status.lastDecision.reason
-      description: Reason for the last change, or a lasting constraint.
     - name: Age
       type: date
       jsonPath: .metadata.creationTimestamp
       description: Age of the object.
+    - name: Ready-Pods
+      type: integer
+      jsonPath: .status.readyReplicas
+      description: Number of ready pods.
+      priority: 1
+    - name: Progress
+      type: string
+      jsonPath: .status.conditions[?(@.type=="Reconciling")].reason
+      description: The change in progress, if any.
+      priority: 1
+    - name: Workers
+      type: integer
+      jsonPath: .status.settings.workers
+      description: Concurrency limit per pod.
+      priority: 1
+    - name: Cache
+      type: string
+      jsonPath: .status.settings.cache.size
+      description: Cache size per pod.
+      priority: 1
+    - name: Reason
+      type: string
+      jsonPath: .status.lastDecision.reason
+      description: Reason for the last change, or a lasting constraint.
+      priority: 1
     - name: Summary
       type: string
       jsonPath: .status.lastDecision.summary

@@ -7,7 +7,9 @@ still tried first. It needs only one request if the operator's records are open,
 from __future__ import annotations
 
 import json
+import math
 import re
+import time
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Any
@@ -78,15 +80,20 @@ def records(cluster: Cluster, namespace: str, name: str, *, url: str | None, ser
 
 
 def overviews(
-    cluster: Cluster, namespaces: Iterable[str], *, url: str | None, service: str
+    cluster: Cluster, namespaces: Iterable[str], *, url: str | None, service: str, within_seconds: float = math.inf
 ) -> tuple[dict[tuple[str, str], Overview], str]:
     """Fetch the current state of all objects in these namespaces. See `records` for the arguments.
+
+    Each namespace takes a request. After `within_seconds`, no further request starts.
 
     Returns:
         The state by namespace and name, and why it is incomplete, or "" if it is not.
     """
     found: dict[tuple[str, str], Overview] = {}
+    deadline = time.monotonic() + within_seconds
     for namespace in sorted(namespaces):
+        if time.monotonic() > deadline:
+            return found, "there are too many namespaces to ask the operator about each"
         response, problem = _ask(cluster, {"namespace": namespace, "view": "overview"}, url, service)
         if problem:  # asking for the other namespaces would only repeat the timeout
             return found, problem

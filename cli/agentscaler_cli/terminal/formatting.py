@@ -55,7 +55,7 @@ def plain_table(*columns: str) -> Table:
     """Return a table in the style of kubectl: no borders, and two spaces between columns."""
     table = Table(box=None, pad_edge=False, padding=(0, 2, 0, 0), header_style="bold")
     for column in columns:
-        table.add_column(column, no_wrap=column not in {"WHY", "DECISION", "LAST DECISION", "MESSAGE", "CONSTRAINT"})
+        table.add_column(column, no_wrap=column not in {"WHY", "DECISION", "LAST DECISION", "MESSAGE"})
     return table
 
 

@@ -26,6 +26,19 @@ class Output(StrEnum):
         return f"{text}\n" if self is Output.JSON else dumped(json.loads(text))
 
 
+class TableOutput(StrEnum):
+    """The output formats of a command whose table has further columns."""
+
+    JSON = "json"
+    YAML = "yaml"
+    WIDE = "wide"
+
+
+def machine_readable(output: TableOutput | None) -> Output | None:
+    """Return the machine-readable format, or None for a table."""
+    return None if output is None or output is TableOutput.WIDE else Output(output.value)
+
+
 Kubeconfig = Annotated[
     str | None,
     typer.Option(
@@ -49,6 +62,9 @@ Namespace = Annotated[
     ),
 ]
 OutputForm = Annotated[Output | None, typer.Option("--output", "-o", help="Machine-readable output format.")]
+TableOutputForm = Annotated[
+    TableOutput | None, typer.Option("--output", "-o", help="Machine-readable output format, or a wider table.")
+]
 OperatorUrl = Annotated[
     str | None,
     typer.Option(

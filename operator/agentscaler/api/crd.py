@@ -64,16 +64,26 @@ COLUMNS: Final = (
     _column("Status", "string", '.status.conditions[?(@.type=="Ready")].reason', "Reason of the Ready condition."),
     _column("Replicas", "integer", ".status.replicas", "Number of pods."),
     _column("Recommended", "integer", ".status.recommended.replicas", "Number of pods that mode Auto would use."),
-    _column("Ready-Pods", "integer", ".status.readyReplicas", "Number of ready pods."),
-    _column(
-        "Progress", "string", '.status.conditions[?(@.type=="Reconciling")].reason', "The change in progress, if any."
-    ),
-    _column("Workers", "integer", ".status.settings.workers", "Concurrency limit per pod."),
-    _column("Cache", "string", ".status.settings.cache.size", "Cache size per pod."),
     _column("Diagnosis", "string", ".status.diagnosis", "Capacity state or bottleneck."),
     _column("Missed", "string", ".status.missedObjectives", "The objectives that are missed."),
-    _column("Reason", "string", ".status.lastDecision.reason", "Reason for the last change, or a lasting constraint."),
     _column("Age", "date", ".metadata.creationTimestamp", "Age of the object."),
+    _column("Ready-Pods", "integer", ".status.readyReplicas", "Number of ready pods.", wide=True),
+    _column(
+        "Progress",
+        "string",
+        '.status.conditions[?(@.type=="Reconciling")].reason',
+        "The change in progress, if any.",
+        wide=True,
+    ),
+    _column("Workers", "integer", ".status.settings.workers", "Concurrency limit per pod.", wide=True),
+    _column("Cache", "string", ".status.settings.cache.size", "Cache size per pod.", wide=True),
+    _column(
+        "Reason",
+        "string",
+        ".status.lastDecision.reason",
+        "Reason for the last change, or a lasting constraint.",
+        wide=True,
+    ),
     _column("Summary", "string", ".status.lastDecision.summary", "The last decision and its cause.", wide=True),
 )
 

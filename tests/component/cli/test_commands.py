@@ -42,9 +42,10 @@ def test_status_lists_the_objects_of_one_namespace(cluster: ControlPlane, namesp
     result = invoke(cluster, "status", "-n", namespace)
     assert result.exit_code == 0
     lines = result.stdout.splitlines()
-    assert [line.split()[0] for line in lines] == ["NAME", "first", "second"]
-    assert "2/3" in lines[2]
-    assert "workers 4 -> 7: all are busy" in lines[2]
+    assert [line.split()[0] for line in lines] == ["NAME", "second", "first"]
+    assert "2/3" in lines[1]
+    assert "workers 4 -> 7" not in result.stdout
+    assert "workers 4 -> 7: all are busy" in invoke(cluster, "status", "-n", namespace, "-o", "wide").stdout
     assert "The operator may be down" in result.stderr
 
 
@@ -128,7 +129,7 @@ def test_kubectl_finds_it_as_a_plugin(cluster: ControlPlane, namespace: str, tmp
         "PYTHONPATH": str(ROOT / "operator"),
     }
     finished = subprocess.run(
-        [kubectl, "agentscaler", "status", "-n", namespace], env=environment, capture_output=True, text=True, check=True
+        [kubectl, "agentscaler", "-n", namespace, "status"], env=environment, capture_output=True, text=True, check=True
     )
     assert "first" in finished.stdout
 

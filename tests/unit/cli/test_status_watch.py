@@ -12,7 +12,8 @@ from agentscaler.core.model.state import ControllerState
 from agentscaler.core.model.target import Target
 from agentscaler.stored.decision_records import DecisionRecord
 from agentscaler.telemetry.overview import Overview, of_record, of_status
-from agentscaler_cli.subcommands.inspection.status_watch import frame, rendered, watch
+from agentscaler_cli.subcommands.inspection.status import frame
+from agentscaler_cli.subcommands.inspection.status_watch import rendered, watch
 from agentscaler_cli.terminal.errors import CliError
 from tests.support.cli.output import BODY, NOW, printed
 from tests.support.core.worlds import PROVEN
@@ -35,9 +36,9 @@ def test_worst_come_first():
     bodies = [*map(body, loads), body("stalled", "True", ("Stalled", "True")), body("down", "False")]
     shown = frame(bodies, live)
     assert [each["name"] for each in shown.rows] == ["down", "stalled", "oom", "queued", "busy", "idle"]
-    lines = printed(rendered(shown, with_namespace=False, now=NOW), width=80).splitlines()
+    lines = printed(rendered(shown, with_namespace=False, wide=False, now=NOW), width=100).splitlines()
     assert "Why: [red]text" in lines[2]
-    assert lines[5].split() == ["queued", "True", "0/-", "140%", "-", "ReplicaBound", "-"]
+    assert lines[5].split() == ["queued", "True", "0/-", "140%", "-", "ReplicaBound", "-", "-"]
 
 
 def test_record_gives_the_utilization_and_the_binding_constraint():
@@ -70,7 +71,7 @@ def test_outage_of_the_api_server_keeps_the_table_and_says_so(terminal, monkeypa
     monkeypatch.setenv("TTY_COMPATIBLE", str(int(terminal)))
     monkeypatch.setenv("TERM", "xterm")
     read = Mock(side_effect=[frame([body("web")], {}), CliError("cannot reach the API server"), KeyboardInterrupt])
-    watch(read, 0, with_namespace=True, as_json=False)
+    watch(read, 0, with_namespace=True, output=None)
     output = capsys.readouterr().out
     assert "web" in output.partition("The table is out of date: cannot reach the API server.")[2]
     assert ("\x1b[2K" in output) == terminal

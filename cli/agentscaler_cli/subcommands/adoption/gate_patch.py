@@ -38,29 +38,31 @@ def gate(context: typer.Context) -> None:
     """Run the gate, a sidecar proxy that limits, queues, measures and drains an agent's runs."""
     gate_options = gate_flags.build_parser().parse_args(context.args)
     if gate_options.patch is not None:
-        print_patch(gate_options.patch, gate_options.namespace)
+        print_patch(gate_options.patch, gate_options.namespace, gate_options.kubeconfig, gate_options.context)
     else:
         gate_command.gate(context.args)
 
 
-def print_patch(target: str, namespace: str | None) -> None:
+def print_patch(target: str, namespace: str | None, kubeconfig: str | None, context: str | None) -> None:
     """Print the patch as YAML on stdout, and any warnings on stderr.
 
     Args:
         target: `deployment/NAME`.
         namespace: The Deployment's namespace, or None for that of the current context.
+        kubeconfig: The kubeconfig file, or None for the default.
+        context: Its context, or None for the current one.
     """
     try:
-        sys.stdout.write(_patch(target, namespace))
+        sys.stdout.write(_patch(target, namespace, kubeconfig, context))
     except CliError as error:
         fail(error)
 
 
-def _patch(target: str, namespace: str | None) -> str:
+def _patch(target: str, namespace: str | None, kubeconfig: str | None, context: str | None) -> str:
     kind, _, name = target.partition("/")
     if kind not in {"deployment", "deployments", "deploy"} or not name:
         raise CliError(f"--patch {target}: expected deployment/NAME", exit_code=2)
-    with Cluster() as cluster:
+    with Cluster(kubeconfig, context) as cluster:
         place, ref = namespace or cluster.namespace, WorkloadRef.deployment(name)
         adopting = [each for each in map(project, cluster.list(place)) if each.adopts and each.target == ref]
         record = next(iter(adopting), None)

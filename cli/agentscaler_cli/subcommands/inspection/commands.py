@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import json
+import math
 import sys
-from collections.abc import Callable
+from dataclasses import dataclass
 from functools import partial
 from typing import Annotated, Any
 
@@ -13,9 +13,9 @@ import typer
 from agentscaler.files.manifest_objects import name_of, namespace_of
 from agentscaler.policy.choices import DEFAULT_SERVER
 from agentscaler_cli.access.cluster import Cluster
-from agentscaler_cli.access.completion import Name
-from agentscaler_cli.access.operator_records import Found, overviews, records
-from agentscaler_cli.access.selection import agent_deployment
+from agentscaler_cli.access.completion import Name, Names
+from agentscaler_cli.access.operator_records import MAY_BE_DOWN, Found, overviews, records
+from agentscaler_cli.access.selection import Selection, agent_deployment, agent_deployments
 from agentscaler_cli.access.trial_recording import recording_warning
 from agentscaler_cli.subcommands.inspection.explain import explained, from_record, from_status
 from agentscaler_cli.subcommands.inspection.grace_period import grace_lines
@@ -23,184 +23,191 @@ from agentscaler_cli.subcommands.inspection.metrics import as_overrides, metric_
 from agentscaler_cli.subcommands.inspection.missing_input import input_lines
 from agentscaler_cli.subcommands.inspection.objectives import objective_rows, objective_table
 from agentscaler_cli.subcommands.inspection.pod_size import print_size, size_json, size_of
-from agentscaler_cli.subcommands.inspection.status import row, signal_table, stalled_lines, table
-from agentscaler_cli.subcommands.inspection.status_watch import Frame, frame, watch
+from agentscaler_cli.subcommands.inspection.status import (
+    Frame,
+    Row,
+    frame,
+    problems,
+    row,
+    settings_table,
+    signal_table,
+    table,
+)
+from agentscaler_cli.subcommands.inspection.status_watch import watch
 from agentscaler_cli.subcommands.inspection.trial import counts_of_status, is_trial
 from agentscaler_cli.terminal.errors import CliError, fail
-from agentscaler_cli.terminal.formatting import console, only_status
+from agentscaler_cli.terminal.formatting import console, only_status, sentence
 from agentscaler_cli.terminal.options import (
     NOT_YET,
     SERVICE,
+    SILENT_SECONDS,
+    AllNamespaces,
     Context,
     Kubeconfig,
     Namespace,
     OperatorService,
     OperatorUrl,
-    Output,
     OutputForm,
+    Selector,
+    TableOutput,
+    TableOutputForm,
     answered,
+    machine_readable,
 )
 
 
 def status(
     *,
-    name: Annotated[
-        str | None,
-        typer.Argument(help="Name of the AgentDeployment. Default: all in the namespace.", show_default=False),
-    ] = None,
+    names: Names = None,
     namespace: Namespace = None,
-    all_namespaces: Annotated[
-        bool, typer.Option("--all-namespaces", "-A", help="List objects in all namespaces.")
-    ] = False,
-    watching: Annotated[
-        bool,
-        typer.Option(
-            "--watch", "-w", help="Keep refreshing, worst first, with utilization and the binding constraint."
-        ),
-    ] = False,
+    all_namespaces: AllNamespaces = False,
+    selector: Selector = None,
+    watching: Annotated[bool, typer.Option("--watch", "-w", help="Keep refreshing the table.")] = False,
     interval_seconds: Annotated[float, typer.Option(min=0.1, help="Seconds between refreshes of --watch.")] = 5.0,
     overrides: Annotated[
         bool, typer.Option("--overrides", help="Print the metric of each input as spec.signals.overrides to edit.")
     ] = False,
-    output: OutputForm = None,
+    output: TableOutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
     context: Context = None,
 ) -> None:
-    """Show the readiness, settings and last decision of AgentDeployments.
+    """Show the state of AgentDeployments, with the worst first.
 
-    With a name, also show the objectives, metrics and signals of that object and its recommended pod size, which comes
-    from the operator. For a service without a usable input, show the fields that `agentscaler adopt` would write.
-    --watch reads the current load from the operator, and falls back to the status if it cannot reach the operator's
-    Service.
+    `-o wide` adds the settings and the last decision. With one name, the command also shows the objectives, metrics and
+    signals of that object, and its recommended pod size. For a service without a usable input, it shows the fields that
+    `agentscaler adopt` would write. The table has the current load from the operator, and falls back to the status if
+    the command cannot reach the operator's Service.
     """
-    if name is not None and all_namespaces:
-        fail(CliError("a name cannot be combined with --all-namespaces: select the namespace with -n", exit_code=2))
-    if overrides:
-        _print_overrides(name, namespace, kubeconfig, has_other_output=watching or output is not None)
-        return
+    if overrides and (len(names or ()) != 1 or watching or output is not None):
+        fail(CliError("--overrides needs one name, and cannot be combined with --watch or --output", exit_code=2))
     try:
+        selection = Selection(names or (), namespace, all_namespaces, selector)
         with Cluster(kubeconfig, context) as cluster:
-            place = "" if all_namespaces else namespace or cluster.namespace
-
-            def read() -> list[dict[str, Any]]:
-                return [cluster.get(place, name)] if name is not None else cluster.list(place)
-
-            def refresh() -> Frame:
-                bodies = read()
-                places = {each["metadata"]["namespace"] for each in bodies}
-                return frame(bodies, *overviews(cluster, places, url=operator_url, service=operator_service))
-
-            if watching:
-                watch(refresh, interval_seconds, with_namespace=all_namespaces, as_json=output is Output.JSON)
-                return
-            objects = read()
-            show = None if output is Output.JSON else partial(_print_status, objects, place, in_detail=name is not None)
-            found = _shown(
-                show, partial(_latest, cluster, place, name, operator_url, operator_service) if name else None
-            )
-            has_details = found is not None and output is not Output.JSON
-            if objects and output is not Output.JSON:
-                _print_warnings(cluster, objects, found, operator_url, operator_service)
-            advice = _input_lines(cluster, objects[0], found, operator_url, operator_service) if has_details else []
-    except CliError as error:
-        fail(error)
-    size = None if found is None else size_of(found.newest)
-    if output is Output.JSON:
-        more = {} if found is None else {"podSize": size and size_json(size)}
-        print(json.dumps([row(each) | more for each in objects], indent=2))
-    elif found is not None:
-        print_size(size, "cannot reach the operator" if found.may_be_down else found.problem)
-        _print_lines(grace_lines(found.newest))
-        _print_lines(advice)
-        _warn_if_down(found)
-
-
-def _print_overrides(
-    name: str | None, namespace: str | None, kubeconfig: Kubeconfig, *, has_other_output: bool
-) -> None:
-    if name is None or has_other_output:
-        fail(CliError("--overrides needs a name, and cannot be combined with --watch or --output", exit_code=2))
-    try:
-        with Cluster(kubeconfig) as cluster:
-            sys.stdout.write(as_overrides(cluster.get(namespace or cluster.namespace, name)))
+            operator = _Operator(cluster, operator_url, operator_service)
+            read = partial(agent_deployments, cluster, selection)
+            bodies = read()
+            with_namespace = all_namespaces or len(set(map(namespace_of, bodies))) > 1
+            if overrides:
+                sys.stdout.write(as_overrides(bodies[0]))
+            elif watching:
+                watch(lambda: operator.frame(read()), interval_seconds, with_namespace=with_namespace, output=output)
+            elif form := machine_readable(output):
+                size = {"podSize": _pod_size(operator, bodies[0])} if selection.is_single else {}
+                print(form.text([row(each) | size for each in bodies]), end="")
+            elif selection.is_single:
+                _print_one(operator, bodies[0])
+            elif bodies:
+                _print_many(operator, bodies, with_namespace=with_namespace, wide=output is TableOutput.WIDE)
+            else:
+                place = selection.place(cluster)
+                print(f"No AgentDeployments found{f' in namespace {place}' if place else ''}.")
     except CliError as error:
         fail(error)
 
 
-def _shown(show: Callable[..., None] | None, fetch: Callable[[], Found] | None) -> Found | None:
-    """Fetch the records and print the status with their current values, or without them if the operator is slow."""
-    found, is_shown = answered(fetch, meanwhile=show) if fetch else (None, False)
-    if show and not is_shown:
-        show(record=found.newest if found else None)
-    return found
+@dataclass(frozen=True, slots=True)
+class _Operator:
+    """What `status` asks the operator. The command is useful without the answers, so a failure is not an error."""
+
+    cluster: Cluster
+    url: str | None
+    service: str
+
+    def records(self, body: dict[str, Any]) -> Found:
+        """Fetch the records of an object."""
+        try:
+            return records(self.cluster, namespace_of(body), name_of(body), url=self.url, service=self.service)
+        except CliError as error:
+            return Found(None, problem=str(error))
+
+    def frame(self, bodies: list[dict[str, Any]], within_seconds: float = math.inf) -> Frame:
+        """Return the rows of the objects, with their current load."""
+        places = set(map(namespace_of, bodies))
+        try:
+            live = overviews(self.cluster, places, url=self.url, service=self.service, within_seconds=within_seconds)
+        except CliError as error:
+            return frame(bodies, {}, str(error))
+        return frame(bodies, *live)
+
+    def warn_if_not_recorded(self, bodies: list[dict[str, Any]]) -> None:
+        """Warn if Prometheus does not record the dry runs."""
+        servers = {each["spec"].get("prometheus") or DEFAULT_SERVER for each in bodies if is_trial(each)}
+        for server in sorted(servers):
+            if warning := recording_warning(self.cluster, server=server, url=self.url, service=self.service):
+                print(f"Warning: {warning}", file=sys.stderr)
 
 
-def _input_lines(
-    cluster: Cluster, body: dict[str, Any], found: Found | None, url: str | None, service: str
-) -> list[str]:
-    return input_lines(cluster, body, url=url, service=service, may_be_down=found is not None and found.may_be_down)
+def _pod_size(operator: _Operator, body: dict[str, Any]) -> dict[str, Any] | None:
+    size = size_of(operator.records(body).newest)
+    return None if size is None else size_json(size)
+
+
+def _print_many(operator: _Operator, bodies: list[dict[str, Any]], *, with_namespace: bool, wide: bool) -> None:
+    from_status_only = frame(bodies, {}, "the operator answered slowly")
+
+    def show(shown: Frame) -> None:
+        console().print(table(shown.rows, with_namespace=with_namespace, wide=wide))
+
+    current, is_shown = answered(
+        lambda: operator.frame(bodies, SILENT_SECONDS), meanwhile=lambda: show(from_status_only)
+    )
+    if not is_shown:
+        show(current)
+    # The status has no heartbeat, so only a request to the operator can show that it is old.
+    if notice := current.notice or (from_status_only.notice if is_shown else ""):
+        print(f"Warning: {sentence(notice)}", file=sys.stderr)
+    if MAY_BE_DOWN not in current.notice:
+        operator.warn_if_not_recorded(bodies)
+
+
+def _print_one(operator: _Operator, body: dict[str, Any]) -> None:
+    def ask() -> tuple[Found, Row]:
+        found = operator.records(body)
+        return found, row(body) if found.newest is None else operator.frame([body]).rows[0]
+
+    (found, current), is_shown = answered(ask, meanwhile=lambda: _print_details(body, row(body), None))
+    if not is_shown:
+        _print_details(body, current, found.newest)
+    if not found.may_be_down:
+        operator.warn_if_not_recorded([body])
+    print_size(size_of(found.newest), "cannot reach the operator" if found.may_be_down else found.problem)
+    _print_lines(grace_lines(found.newest))
+    _print_lines(_input_lines(operator.cluster, body, found, operator.url, operator.service))
+    if found.may_be_down:
+        print(f"Warning: {found.problem}.", file=sys.stderr)
+
+
+def _print_details(body: dict[str, Any], current: Row, record: dict[str, Any] | None) -> None:
+    screen = console()
+    stored = body.get("status") or {}
+    if trial := counts_of_status(body):
+        screen.print(f"Dry run: {trial}.\n")
+    if rows := objective_rows(stored, record):
+        screen.print(objective_table(rows))
+        screen.print()
+    screen.print(table([current], with_namespace=False))
+    for further in problems(stored)[1:]:
+        screen.print(further, style="yellow")
+    screen.print()
+    screen.print(settings_table(current))
+    if lines := metric_lines(body):
+        screen.print()
+        screen.print(*lines, sep="\n")
+    screen.print()
+    screen.print("Signals at the last status update. `agentscaler explain` shows their current values.")
+    screen.print(signal_table(body))
+
+
+def _input_lines(cluster: Cluster, body: dict[str, Any], found: Found, url: str | None, service: str) -> list[str]:
+    return input_lines(cluster, body, url=url, service=service, may_be_down=found.may_be_down)
 
 
 def _print_lines(lines: list[str]) -> None:
     """Print a further section. The console would wrap its commands and its YAML."""
     if lines:
         print("", *lines, sep="\n")
-
-
-def _warn_if_down(found: Found) -> None:
-    """Warn that the status may be old. It has no heartbeat, so only a request to the operator can show that."""
-    if found.may_be_down:
-        print(f"Warning: {found.problem}.", file=sys.stderr)
-
-
-def _print_warnings(
-    cluster: Cluster, objects: list[dict[str, Any]], found: Found | None, url: str | None, service: str
-) -> None:
-    """Warn if Prometheus does not record the dry runs. For a list, which has no `found`, also check the operator."""
-    if found is None:
-        first = objects[0]["metadata"]
-        found = _latest(cluster, first["namespace"], first["name"], url, service)
-        _warn_if_down(found)
-    if found.may_be_down:
-        return
-    servers = {each["spec"].get("prometheus") or DEFAULT_SERVER for each in objects if is_trial(each)}
-    for server in sorted(servers):
-        if warning := recording_warning(cluster, server=server, url=url, service=service):
-            print(f"Warning: {warning}", file=sys.stderr)
-
-
-def _print_status(
-    objects: list[dict[str, Any]], namespace: str, *, in_detail: bool, record: dict[str, Any] | None = None
-) -> None:
-    if not objects:
-        print(f"No AgentDeployments found{f' in namespace {namespace}' if namespace else ''}.")
-        return
-    screen = console()
-    if in_detail and (trial := counts_of_status(objects[0])):
-        screen.print(f"Dry run: {trial}.\n")
-    if in_detail and (rows := objective_rows(objects[0].get("status") or {}, record)):
-        screen.print(objective_table(rows))
-        screen.print()
-    screen.print(table(objects, with_namespace=not namespace))
-    for line in stalled_lines(objects):
-        screen.print(line)
-    if in_detail:
-        if lines := metric_lines(objects[0]):
-            screen.print()
-            screen.print(*lines, sep="\n")
-        screen.print()
-        screen.print("Signals at the last status update. `agentscaler explain` shows their current values.")
-        screen.print(signal_table(objects[0]))
-
-
-def _latest(cluster: Cluster, namespace: str, name: str, url: str | None, service: str) -> Found:
-    """Fetch the records of an object. `status` is useful without them, so a failure is not an error."""
-    try:
-        return records(cluster, namespace, name, url=url, service=service)
-    except CliError as error:
-        return Found(None, problem=str(error))
 
 
 def explain(

@@ -44,8 +44,10 @@ from agentscaler_cli.terminal.options import (
     Namespace,
     OperatorService,
     OperatorUrl,
-    OutputForm,
+    TableOutput,
+    TableOutputForm,
     answered,
+    machine_readable,
 )
 
 _SETTINGS = TypeAdapter(Settings)
@@ -80,10 +82,8 @@ def history(
     name: Name,
     namespace: Namespace = None,
     show_all: Annotated[bool, typer.Option("--all", help="Include decisions that changed nothing.")] = False,
-    wide: Annotated[
-        bool, typer.Option("--wide", help="Add a column for each setting, the forecast and an HPA's replica count.")
-    ] = False,
-    output: OutputForm = None,
+    wide: Annotated[bool, typer.Option("--wide", help="The same as -o wide.")] = False,
+    output: TableOutputForm = None,
     operator_url: OperatorUrl = None,
     operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
@@ -91,20 +91,22 @@ def history(
 ) -> None:
     """Show the recent decisions for an AgentDeployment, oldest first: what changed and why.
 
-    In a dry run, it shows each change of the recommended or the real replica count. The JSON output always includes the
-    decisions that changed nothing.
+    In a dry run, it shows each change of the recommended or the real replica count. `-o wide` adds a column for each
+    setting, the forecast and an HPA's replica count. JSON and YAML always include the decisions that changed nothing.
     """
+    form = machine_readable(output)
+    wide = wide or output is TableOutput.WIDE
     try:
         with Cluster(kubeconfig, context) as cluster:
             body = agent_deployment(cluster, name, namespace)
             found, shown = answered(
                 lambda: records(cluster, namespace_of(body), name_of(body), url=operator_url, service=operator_service),
-                meanwhile=None if output else lambda: _show(body, (), NOT_YET, show_all=show_all, wide=wide),
+                meanwhile=None if form else lambda: _show(body, (), NOT_YET, show_all=show_all, wide=wide),
             )
     except CliError as error:
         fail(error)
-    if output is not None:
-        print(output.text([asdict(each) for each in merged(body, found.kept)]), end="")
+    if form is not None:
+        print(form.text([asdict(each) for each in merged(body, found.kept)]), end="")
     elif shown and found.problem:
         console().print(only_status(found.problem))
     else:

@@ -1,16 +1,18 @@
-"""`agentscaler status`: one row per object, and the signals of a single object."""
+"""`agentscaler status`: one row per object, worst first, and the signals of a single object."""
 
 from __future__ import annotations
 
 import time
 from collections import Counter
-from typing import Any
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final
 
 from rich.table import Table
 from rich.text import Text
 
 from agentscaler.telemetry.overview import Overview, of_status
-from agentscaler_cli.subcommands.inspection.trial import counts_of_status, is_trial
+from agentscaler_cli.subcommands.inspection.trial import counts_of_status
 from agentscaler_cli.terminal.formatting import (
     DASH,
     age,
@@ -22,12 +24,51 @@ from agentscaler_cli.terminal.formatting import (
     unix,
 )
 
-_PROBLEMS = (("Stalled", "True"), ("Ready", "False"), ("Conflict", "True"))
-"""Conditions that need attention, worst first."""
-_HEALTHY = ("Fresh", "Idle")
+_PROBLEMS: Final = (("Stalled", "True"), ("Ready", "False"), ("Conflict", "True"), ("MetricsAvailable", "NoGate"))
+"""The conditions that need attention, each with its status or its reason, worst first."""
+_BOTTLENECKS: Final = (
+    "Dead",
+    "MemoryBound",
+    "DependencyBound",
+    "ReplicaBound",
+    "Uneven",
+    "WorkerBound",
+    "Slow",
+    "Degraded",
+    "Undersized",
+)
+"""Diagnoses, worst first."""
+_HEALTHY: Final = ("Fresh", "Idle")
+_COLUMNS: Final = ("NAME", "READY", "REPLICAS", "UTILIZATION", "QUEUED", "DIAGNOSIS", "MISSED", "MESSAGE")
+_WIDE_COLUMNS: Final = ("WORKERS", "CACHE", "BREAKER", "SIGNALS", "DECIDED", "LAST DECISION")
+
+Row = dict[str, Any]
+"""The JSON output for one object."""
 
 
-def row(body: dict[str, Any], live: Overview | None = None) -> dict[str, Any]:
+@dataclass(frozen=True, slots=True)
+class Frame:
+    """The content of the table at one time."""
+
+    rows: Sequence[Row]
+    """Worst first."""
+    notice: str = ""
+
+
+def frame(bodies: Sequence[dict[str, Any]], live: Mapping[tuple[str, str], Overview], problem: str = "") -> Frame:
+    """Order the objects, worst first.
+
+    Args:
+        bodies: The AgentDeployments.
+        live: The operator's current view, by namespace and name. The status stands in for missing entries.
+        problem: Why the operator did not provide its view.
+    """
+    rows = [row(each, live.get((each["metadata"]["namespace"], each["metadata"]["name"]))) for each in bodies]
+    notice = f"Utilization is from the last status update, which can be old: {problem}" if problem else ""
+    return Frame(sorted(rows, key=_rank), notice)
+
+
+def row(body: dict[str, Any], live: Overview | None = None) -> Row:
     """Return the JSON output for an object, with the names and units of its status.
 
     Args:
@@ -55,59 +96,63 @@ def row(body: dict[str, Any], live: Overview | None = None) -> dict[str, Any]:
         "utilization": overview.utilization,
         "queued": overview.queued,
         "constraint": f"dry run: {trial}" if trial else overview.constraint,
-        "problem": _problem(status),
+        "problem": next(iter(problems(status)), None),
         "lastDecision": last,
         "signals": status.get("signals") or [],
         "metrics": status.get("metrics"),
     }
 
 
-def table(bodies: list[dict[str, Any]], *, with_namespace: bool, now: float | None = None) -> Table:
-    """Render one row per object."""
-    moment = time.time() if now is None else now
+def table(rows: Sequence[Row], *, with_namespace: bool, wide: bool = False, now: float | None = None) -> Table:
+    """Render one row per object. The message is the object's worst problem, or else its constraint."""
     place = ["NAMESPACE"] if with_namespace else []
-    trial = ["RECOMMENDED"] if any(map(is_trial, bodies)) else []
-    columns = ["WORKERS", "CACHE", "BREAKER", "DIAGNOSIS", "MISSED", "SIGNALS", "DECIDED", "LAST DECISION"]
-    shown = plain_table(*place, "NAME", "READY", "REPLICAS", *trial, *columns)
-    for body in bodies:
-        r, status = row(body), body.get("status") or {}
-        settings, last = status.get("settings") or {}, r["lastDecision"] or {}
-        decided = unix(last.get("at"))
+    shown = plain_table(*place, *_COLUMNS, *(_WIDE_COLUMNS if wide else ()))
+    for each in rows:
         shown.add_row(
-            *([r["namespace"]] if with_namespace else []),
-            r["name"],
-            coloured(r["ready"]),
-            f"{_or_dash(r['readyReplicas'], 0)}/{_or_dash(r['replicas'])}",
-            *([_or_dash(r["recommendedReplicas"], "unknown" if is_trial(body) else DASH)] if trial else []),
-            _or_dash(r["workers"]),
-            format_cache(settings),
-            format_breaker(settings),
-            coloured(r["diagnosis"] or DASH),
-            r["missedObjectives"] or DASH,
-            _healths(r["signals"]),
-            DASH if decided is None else age(moment - decided),
-            str(last.get("summary", DASH)),
+            *([each["namespace"]] if with_namespace else []),
+            each["name"],
+            coloured(each["ready"]),
+            f"{each['readyReplicas'] or 0}/{_or_dash(each['replicas'])}",
+            DASH if each["utilization"] is None else f"{each['utilization']:.0%}",
+            DASH if each["queued"] is None else f"{each['queued']:.0f}",
+            coloured(each["diagnosis"] or DASH),
+            each["missedObjectives"] or DASH,
+            Text(each["problem"], "red") if each["problem"] else each["constraint"] or DASH,
+            *(_wide_cells(each, now) if wide else ()),
         )
     return shown
 
 
-def stalled_lines(bodies: list[dict[str, Any]]) -> list[Text]:
-    """Describe the objects that need user action. They can still be Ready, for example in a failed rollout."""
-    return [
-        Text(
-            f"{body['metadata']['namespace']}/{body['metadata']['name']} {verb} ({each['reason']}): {each['message']}",
-            style="yellow",
-        )
-        for body in bodies
-        for each in (body.get("status") or {}).get("conditions") or ()
-        if (verb := _needed_action(each))
-    ]
+def settings_table(of_object: Row) -> Table:
+    """Render only the columns of `-o wide`, so that they fit below the row of a single object."""
+    shown = plain_table(*_WIDE_COLUMNS)
+    shown.add_row(*_wide_cells(of_object, None))
+    return shown
 
 
-def _needed_action(condition: dict[str, Any]) -> str:
-    if (condition["type"], condition["status"]) == ("Stalled", "True"):
-        return "is Stalled"
-    return "has no metrics" if (condition["type"], condition["reason"]) == ("MetricsAvailable", "NoGate") else ""
+def _wide_cells(of_object: Row, now: float | None) -> tuple[str | Text, ...]:
+    moment = time.time() if now is None else now
+    last = of_object["lastDecision"] or {}
+    decided = unix(last.get("at"))
+    return (
+        _or_dash(of_object["workers"]),
+        format_cache(of_object),
+        format_breaker(of_object),
+        _healths(of_object["signals"]),
+        DASH if decided is None else age(moment - decided),
+        str(last.get("summary", DASH)),
+    )
+
+
+def problems(status: Mapping[str, Any]) -> list[str]:
+    """Describe what needs user action, worst first. Such an object can still be Ready, as in a failed rollout."""
+    found = (
+        f"{each['reason']}: {each['message']}"
+        for kind, state in _PROBLEMS
+        for each in status.get("conditions") or ()
+        if each["type"] == kind and state in {each["status"], each["reason"]}
+    )
+    return list(dict.fromkeys(found))
 
 
 def signal_table(body: dict[str, Any], now: float | None = None) -> Table:
@@ -130,10 +175,10 @@ def _ready(status: dict[str, Any]) -> str:
     return next((str(each["status"]) for each in conditions if each["type"] == "Ready"), "Unknown")
 
 
-def _problem(status: dict[str, Any]) -> str | None:
-    conditions = {(each["type"], each["status"]): each for each in status.get("conditions") or ()}
-    found = next((conditions[each] for each in _PROBLEMS if each in conditions), None)
-    return None if found is None else f"{found['reason']}: {found['message']}"
+def _rank(each: Row) -> tuple[Any, ...]:
+    bottleneck = _BOTTLENECKS.index(each["diagnosis"]) if each["diagnosis"] in _BOTTLENECKS else len(_BOTTLENECKS)
+    utilization = each["utilization"] or 0
+    return each["ready"] == "True", not each["problem"], not each["missedObjectives"], bottleneck, -utilization
 
 
 def _healths(signals: list[dict[str, Any]]) -> Text:
@@ -149,5 +194,5 @@ def _healths(signals: list[dict[str, Any]]) -> Text:
     return Text(f"{'/'.join(bad)}: {shown}", style="red")
 
 
-def _or_dash(value: Any, missing: Any = DASH) -> str:
-    return str(missing if value is None else value)
+def _or_dash(value: Any) -> str:
+    return str(DASH if value is None else value)

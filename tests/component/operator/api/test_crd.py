@@ -294,11 +294,12 @@ def test_kubectl_get_prints_the_columns(cluster: ControlPlane, namespace: str) -
     post(cluster, namespace, owned()).raise_for_status()
     write_status(cluster, namespace, STATUS).raise_for_status()
     wide = cluster.kubectl("get", "agd", f"--namespace={namespace}", "--output=wide").stdout.splitlines()
-    columns = (
-        "NAME READY STATUS REPLICAS RECOMMENDED READY-PODS PROGRESS WORKERS CACHE DIAGNOSIS MISSED REASON AGE SUMMARY"
-    )
-    assert " ".join(wide[0].split()) == columns
-    assert wide[1].split()[:9] == ["sample", "True", "Available", "4", "3", "12", "256Mi", "WorkerBound", "Burst"]
+    narrow = cluster.kubectl("get", "agd", f"--namespace={namespace}").stdout.splitlines()
+    columns = "NAME READY STATUS REPLICAS RECOMMENDED DIAGNOSIS MISSED AGE"
+    assert " ".join(narrow[0].split()) == columns
+    assert " ".join(wide[0].split()) == f"{columns} READY-PODS PROGRESS WORKERS CACHE REASON SUMMARY"
+    assert narrow[1].split()[:-1] == ["sample", "True", "Available", "4", "WorkerBound"]
+    assert wide[1].split()[6:10] == ["3", "12", "256Mi", "Burst"]
     assert wide[1].endswith("workers 8 to 12: a burst.")
     everything = cluster.kubectl("get", "all", f"--namespace={namespace}").stdout
     assert "agentdeployment.agentscaler.dev/sample" in everything

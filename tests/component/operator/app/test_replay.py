@@ -8,6 +8,7 @@ from functools import partial
 from unittest.mock import Mock
 
 import pytest
+import yaml
 from typer.testing import CliRunner, Result
 
 from agentscaler_cli.access.cluster import Cluster
@@ -53,6 +54,7 @@ def test_every_logged_decision_is_reproduced(stage: RunningOperator, service: Se
     result = invoke(stage, "replay", "-", "-o", "json", text=log)
     assert result.exit_code == 0, result.stdout[-2000:]
     replayed = json.loads(result.stdout)
+    assert yaml.safe_load(invoke(stage, "replay", "-", "-o", "yaml", text=log).stdout) == replayed
     assert any(each["name"] == NAME for each in replayed)
     assert all(each["same"] for each in replayed)
 

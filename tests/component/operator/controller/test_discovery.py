@@ -320,4 +320,4 @@ async def test_a_named_framework_goes_first_and_the_message_says_how_to_change_t
     assert "Remove spec.framework" in stage.condition("MetricsAvailable")["message"]
     assert (stage.metrics(), stage.looks) == ({}, 0)
     assert "one has no recognized exporter" in run(stage, "status", "one", "--overrides", exit_code=1)
-    assert "--overrides needs a name" in run(stage, "status", "--overrides", exit_code=2)
+    assert "--overrides needs one name" in run(stage, "status", "--overrides", exit_code=2)

@@ -19,8 +19,9 @@ async def test_pending_pods_are_shown_by_kubectl_get_and_in_a_condition(stage: S
     assert stage.condition("Stalled")["status"] == "False"
     stage.now += MIN_STRANDED_SECONDS
     await stage.until(lambda: stage.condition("Stalled")["reason"] == "PodsNotComing", "the end of the wait for a node")
-    row = stage.cluster.kubectl("get", "agd", "--no-headers", "-n", stage.namespace).stdout.split()
-    assert row[1:6] == ["True", "Available", "3", "2", "PodsNotComing"]
+    row = stage.cluster.kubectl("get", "agd", "--no-headers", "-o", "wide", "-n", stage.namespace).stdout.split()
+    assert row[1:4] == ["True", "Available", "3"]
+    assert " 2 PodsNotComing " in " ".join(row)
     assert "Unschedulable" in stage.condition("Stalled")["message"]
 
 
