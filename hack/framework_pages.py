@@ -6,7 +6,6 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from textwrap import dedent, indent
 from typing import Final
 
 from agentscaler.api.spec import AgentDeploymentSpec
@@ -28,37 +27,6 @@ _SOURCES: Final = {
     Feed.BREAKER_FAILURES: "Failures that open the breaker",
 }
 """The other feeds are plain keys of tuning.json."""
-_ADOPTING: Final = """\
-apiVersion: agentscaler.dev/v1alpha1
-kind: AgentDeployment
-metadata:
-  name: support
-spec:
-  scaleTargetRef: {{apiVersion: apps/v1, kind: Deployment, name: support}}
-{fields}\
-  tuning:
-    replicas: {{min: 2, max: 20}}            # without min, the operator keeps all the pods that it finds
-    workers: {{initial: 30}}                 # the runs that one pod serves at once today
-"""
-_ADOPTION_STEPS: Final = """\
-Then follow these steps:
-
-1. Have Prometheus [scrape the gates](../../operations/prometheus.md#scrape-the-gates).
-2. Make your program follow [Run an agent](#run-an-agent). It can keep its port and its probes.
-3. Keep your own Service. Do not copy the one above, because your pods do not have the label that it selects.
-4. Apply the AgentDeployment, and deploy your manifests through `agentscaler inject`. That command adds the gate, mounts
-   the settings file, and points your Service at the gate. The rollout replaces all pods once.
-
-    ```console
-    $ kubectl apply --filename support.yaml
-    $ agentscaler handover --deployment support
-    $ export AGENTSCALER_GATE_IMAGE=REGISTRY/agentscaler:VERSION
-    $ agentscaler inject --agent-deployment support.yaml < manifests.yaml | kubectl apply --filename -
-    $ kubectl wait agd/support --for=condition=Ready --timeout=5m
-    ```
-
-`manifests.yaml` stands for your Deployment and its Service. Before you deploy, read the warnings in
-[Inject the gate](../adopt-a-deployment.md#3-inject-the-gate), which also has the commands for Helm and GitOps."""
 
 
 def presets() -> Iterator[Preset]:
@@ -67,13 +35,11 @@ def presets() -> Iterator[Preset]:
 
 
 def regions(root: Path, preset: Preset) -> Iterator[Iterable[str]]:
-    """Yield the generated parts of a framework's page: its manifests, if examples/ has one, and its preset."""
+    """Yield the generated parts of a framework's page: its manifest, if examples/ has one, and its preset."""
     example = root / "examples" / f"{preset.name}.yaml"
     if example.exists():
         manifest = _manifest(example.read_text(encoding="utf-8"))
         yield [f"```yaml\n{manifest}```"]
-        if "\n  gate:" in manifest:
-            yield _adoption(manifest)
     yield _preset(preset)
 
 
@@ -81,34 +47,6 @@ def _manifest(example: str) -> str:
     """Return an example without its opening comment, and without the objects of a broker."""
     documents = re.sub(r"\A(#.*\n)+", "", example).split("---\n")
     return "---\n".join(each for each in documents if "agentscaler.dev/" in each or "kind: ConfigMap" in each)
-
-
-def _adoption(manifest: str) -> Iterator[str]:
-    """Yield the section that applies an example with a gate to an existing Deployment."""
-    documents = manifest.split("---\n")
-    base_files = [each for each in documents if "kind: ConfigMap" in each]
-    (agent_deployment,) = (each for each in documents if "kind: AgentDeployment" in each)
-    fields, _, template = agent_deployment.partition("\nspec:\n")[2].partition("  template:\n")
-    variables = dedent(template.partition("env:\n")[2].partition("          ports:")[0])
-    variables = variables.replace("the operator points", "`agentscaler inject` points")
-
-    yield "## Use an existing Deployment"
-    yield markdown.wrap(
-        "This manifest *adopts* your Deployment: the operator scales it, and leaves the pod template to you. Replace "
-        "`support` with the name of your Deployment, set the numbers in `tuning`, and save it as `support.yaml`:"
-    )
-    yield "```yaml\n" + "---\n".join([*base_files, _ADOPTING.format(fields=fields)]) + "```"
-    if base_files:
-        yield markdown.wrap(
-            "If your program does not load the [settings file](#settings-file), omit the ConfigMap and `delivery`."
-        )
-    yield markdown.wrap(
-        "In your Deployment, give the agent's container a memory limit and the `env` below. Set the pod's "
-        "[grace period](../protect-long-runs.md#set-the-grace-period) longer than your longest run. If the container's "
-        "port has no name, give it one, and deploy that change first."
-    )
-    yield f"```yaml\nenv:\n{indent(variables, '  ')}```"
-    yield _ADOPTION_STEPS
 
 
 def _preset(preset: Preset) -> Iterator[str]:

@@ -1,4 +1,8 @@
-"""Derives the values of native settings from those of `tuning.json`, still in the operator's units."""
+"""Derives the values of native settings from those of `tuning.json`, still in the operator's units.
+
+A value never leaves the range that the framework accepts. A pool that all runs share is raised to the number of
+workers, and never lowered below the user's value or the framework's default.
+"""
 
 from __future__ import annotations
 

@@ -3,6 +3,11 @@
 A provider limits an account regardless of the number of pods. So every pod counts that may be making calls when the
 settings are read: running, terminating and starting pods. A pod that has been terminating for a while takes no new
 runs, and can stay for hours. It therefore counts with one call for each of its runs, up to a full share.
+
+The extra pods that a rollout's `maxSurge` allows count too, and the operator writes the smaller shares before it adds
+pods. The service can still exceed the limit briefly, because a pod needs a moment to read its new share, and its open
+calls continue. If the user starts the rollout of an adopted Deployment, or another autoscaler adds pods, the shares
+fall only after the operator has seen that change.
 """
 
 from __future__ import annotations
