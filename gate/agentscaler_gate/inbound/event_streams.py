@@ -12,6 +12,10 @@ period* counts as one run. A stream is active in two cases (`stream_activity.py`
 Invariant: an active period takes no worker, so no stream can delay another request. A period is recorded as a run only
 if it had output, failed, or lasted until the stream ended. Its duration excludes the gate's wait for further events.
 
+An active stream fails if it breaks, or if its client leaves before the response headers. Any stream fails if it gets
+status 500 or higher, or if the agent ends it with an error. A stream that should deliver a result also fails if it
+hangs until its client leaves.
+
 Example: an agent has 4 slots and gets 10 requests for `GET /chat?q=...` at once. The load is 4 when their tokens flow.
 The first stream that ends shows that this kind delivers results, and from then on the waiting streams count too.
 """

@@ -7,6 +7,10 @@ with a row for each *kind* of message: how often it was the last one, and what t
 
 Invariant: once the agent has continued after a kind of message, no silence after that kind is enough.
 
+Two cases always need 60 s of silence. One is a last message that has a sentence and no end word. The other is an end
+message that more output has followed on a connection without questions, where a continued answer looks like the next
+one.
+
 Example: a new pod needs 60 s of silence after `{"type": "done"}`. Five times, a client's next question follows that
 message. From then on 2 s are enough. If a title had once followed it after 5 s, the gate would need 10 s.
 """

@@ -5,6 +5,9 @@ Question: when the client left, had the stream been silent for longer than this 
 A *pause* is the time between two chunks of output. Heartbeats are no output. The longest pause in the latest
 streams of a route is *ordinary*, so a user who stops a tool call of the usual length is no failure.
 
+The rule has a price: after one slow answer, shorter hangs can go unnoticed for the next 100 streams of the route. It
+also applies if the agent ends the stream of an MCP call without a result, or answers a canceled call with an error.
+
 Example: the tools of an agent have taken up to 20 s. A client that leaves after 15 s of silence has stopped its run. A
 client that leaves after 60 s has got no result.
 """

@@ -7,6 +7,11 @@ therefore proves nothing. This module looks for two patterns that those events d
 - A *flow* is a series of events without a pause of `IDLE_SECONDS` that goes on for more than a second.
 - A *result* is an event that took the agent at least a second, and with which the stream ends.
 
+Some streams are misjudged. A live feed that changes at least every 2 s is an endless flow. So is a compressed stream
+with more than one heartbeat a second, because the gate sees only the sizes and times of its chunks. A farewell event on
+an idle stream passes for a result. Output that only repeats one event at intervals of 2 s or more passes for
+heartbeats.
+
 Example: a stream has `connected` at 0 s, and `{"time": 5}` and `{"time": 10}` at 5 and 10 s. Tokens follow every 0.1 s
 from 12 s on. At 13.1 s they are a flow. If the agent ends the stream after the last token, that token is a result.
 """

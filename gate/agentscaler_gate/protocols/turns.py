@@ -8,6 +8,14 @@ that for each *kind* of turn: those on one route that open a connection, or thos
 Invariant: a turn is awaited only if enough turns of its kind were answered after a silence, and only for a limited
 time.
 
+The gate sees only the sizes and times of messages, so it misjudges these cases:
+
+- A new pod does not count the silence until it has given its first late answers.
+- A progress report after more than a second passes for the answer, so the silence after it is not counted.
+- A message that needs only its immediate reply is awaited like the others of its kind, until the client's next message.
+- Notifications that regularly follow an immediate reply pass for answers.
+- A very short message, such as `yes`, passes for a heartbeat. Only the time in which its answer arrives is counted.
+
 Example: a client asks at 0 s, the agent acknowledges at 0.01 s, and answers at 12 s. The next turns of that kind are
 awaited for up to 30 s. The logins on the same route are of another kind, and are not awaited.
 """

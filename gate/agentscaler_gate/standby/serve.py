@@ -11,6 +11,8 @@ After SIGTERM, the standby takes these steps:
 1. It stays ready until the agent has a pod, or another standby has had time to start.
 2. It becomes unready, and still accepts connections for `drain_seconds`.
 3. It closes the client port, and exits when the last request has ended.
+
+An eviction wakes the service only if the next standby cannot start, or is not ready within about 30 s.
 """
 
 from __future__ import annotations

@@ -7,6 +7,11 @@ A drain has three steps:
    job. Its client reconnects to another pod. The gate waits for the rest of the work, as `outlook.py` describes.
 3. It closes its port and the remaining idle connections. The agent may stop.
 
+Three sorts of connection stay open in step 2 although they await no answer. One on which the client only listens stays
+while the pod has jobs or sessions. A chat stays while the pod has jobs. A call, which has carried binary messages in
+both directions, stays until it has been silent for 10 minutes. In the last minute before the drain's limit, a chat or a
+call is closed as soon as it awaits no answer.
+
 Example: a pod has 30 chat connections, of which 4 receive an answer. The gate closes 26 after 3 s, and each of the
 others when the end of its answer is certain (see `protocols/pauses.py`).
 """

@@ -14,6 +14,9 @@ of work that has not ended:
 
 Invariant: if two harms conflict, a lost answer is the worst, then an outage, and then a pod that waits for nothing.
 
+If a wait is an outage, and the agent's answers have no known end message, an answer is owed for up to 10 minutes of
+silence until the pod has served several. After that, it is owed for a minute, or for twice the longest earlier pause.
+
 Example: the grace period is 600 s, and a job that nobody polls was accepted just before the drain. The agent gets
 SIGTERM after 570 s. With the strategy `Recreate`, it gets SIGTERM after 60 s, when the job is no longer active.
 """

@@ -6,6 +6,8 @@ call, although a new attempt could succeed.
 Invariant: a response is stored only if it has a known format and has content. A generation also needs a finish reason
 that is known to mean success, for each of its *choices*, which are the alternative answers in one response.
 
+A filtered answer, an answer with citations, and invalid JSON for a request that asked for JSON are not stored either.
+
 Example: a chat completion with text and `"finish_reason": "stop"` is stored. With the reason `length`, it is skipped as
 `UNFINISHED`. With `stop` but only blank text, it is skipped as `EMPTY`.
 """

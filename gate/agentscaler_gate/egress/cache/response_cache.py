@@ -8,6 +8,9 @@ Question: does this call have to go to the provider? A call that the cache accep
 
 Invariant: a flight continues while any client reads it, and its response is stored only if it is a finished answer.
 
+A hit makes no call to the provider, so it counts neither in the circuit breaker nor toward the limit on concurrent
+calls.
+
 Example: three runs send the same embedding call at once. One call reaches the provider, and counts as a miss. The
 other two follow it, and count as hits. So does the same call from a later run.
 """

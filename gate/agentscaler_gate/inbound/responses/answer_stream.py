@@ -3,6 +3,10 @@
 A stream has no message of the client that could show a question. It is an answer if its events have flowed, if its URL
 contains a sentence, or if streams of its kind end with a result. Any other stream delays a drain only briefly.
 
+A new pod does not know yet which kinds are answers. If nothing else shows that, a drain waits for 60 s after the
+request, and after each later event. If the URL has neither a query nor an ID, only the events of the first minute
+count.
+
 Example: `GET /chat?q=Where+is+my+order` is silent for 40 s, and a drain waits for it. It does not wait for
 `GET /events`, which has been open for minutes, and has sent a greeting and the time of day.
 """

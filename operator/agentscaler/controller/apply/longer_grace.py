@@ -5,6 +5,9 @@ ready yet, so the new replica count removes exactly that.
 
 Invariant: the operator may stop after any step. An offer without a deletion expires, and a deletion without the new
 count only replaces a pod that finishes its work.
+
+The Cluster Autoscaler also evicts terminating pods, and its 600 s then count from the pod's deletion. With
+`spec.disruptionProtection`, a deleted pod therefore gets the annotation `safe-to-evict: "false"` until it is gone.
 """
 
 from __future__ import annotations

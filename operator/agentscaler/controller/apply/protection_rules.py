@@ -7,6 +7,9 @@ first mark, so that a node drain ends.
 Invariant: the age of a run can only prolong a protection. Without an age, or with that of a connection which was open
 long before the pod had work, the limit counts from the first mark or from the last renewal.
 
+A pod on a cordoned node keeps getting runs, so a pod that has left the budget returns only after a pause in its long
+runs. The same pause renews a protection whose work has no known age, as without a gate or for background work.
+
 Example: `maxSeconds` is 3600, and a pod always has runs of 20 minutes. It keeps its annotations, and leaves the budget
 after an hour. If one of its runs hangs, it loses the annotations an hour after that run began, until the run has ended.
 """
