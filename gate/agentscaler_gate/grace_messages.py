@@ -2,6 +2,10 @@
 
 A terminating pod gets no new settings, and a file would reach all pods. The operator therefore *offers* the period to
 each pod that it is about to delete, on the admin port.
+
+An offer is `GET /grace` with the header `Agentscaler-Grace-Seconds`. Any client may send it, because it never shortens
+a period. The JSON response has `graceSeconds` and `oldestRunSeconds`. A gate that was not told the template's period
+ignores the header, and responds with a `graceSeconds` of `null`.
 """
 
 from __future__ import annotations

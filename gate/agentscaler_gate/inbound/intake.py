@@ -6,6 +6,8 @@ A drain can last for minutes. Work that began during it would prolong it, and co
 Invariant: a request on a connection that was open in time is served. Its client could not know of the drain, and the
 response closes the connection.
 
+The rejections begin one second after that time. A nested run from the agent in this pod is still served.
+
 Example: a pod waits for its job `a17`. On a new connection, `POST /jobs` gets 503, and `POST /jobs/a17/input` passes.
 """
 

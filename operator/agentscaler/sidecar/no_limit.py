@@ -4,6 +4,9 @@ Two kinds of services must not be throttled by the gate's default limit: one in 
 whose pods had no limit before they got the gate. Such a gate gets the argument `--workers`, which applies from the
 pod's start. A gate that is already running when a dry run begins gets a hint in `tuning.json`, because a change of the
 mode restarts no pod. A limit in that file overrides both.
+
+A gate without a limit reports 10,000 workers. The operator does not take that number for a capacity, and sizes the pods
+for what it has measured.
 """
 
 from __future__ import annotations
