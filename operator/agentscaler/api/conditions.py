@@ -214,13 +214,15 @@ class Reason(StrEnum):
     """On `Conflict` (False). Nothing else controls the replica count of the target."""
     REPLICAS_DELEGATED = "ReplicasDelegated"
     """On `Conflict` (False). An HPA or a KEDA ScaledObject scales the workload, and `spec.tuning.replicas.mode` is
-    Recommend or Off. The operator ignores `spec.replicas`, and tunes the other settings that are in mode Auto. Stop the
-    other autoscaler before you set the replicas to mode Auto."""
+    Recommend or Off. The operator ignores `spec.replicas`, and tunes the other settings that are in mode Auto."""
     FOREIGN_AUTOSCALER = "ForeignAutoscaler"
     """On `Conflict` (True). An HPA or a KEDA ScaledObject targets the same Deployment or this AgentDeployment, while
     `spec.tuning.replicas.mode` is Auto. The operator leaves the replica count alone and still tunes the other settings.
-    To let the operator scale, delete the other autoscaler, or pause the ScaledObject with the annotation
-    `autoscaling.keda.sh/paused=true`. To keep the other autoscaler, set the mode to Off."""
+    To let the operator scale, run `agentscaler handover`, which disables the other autoscaler. To keep that autoscaler,
+    set the mode to Off."""
+    AUTOSCALER_DISABLED = "AutoscalerDisabled"
+    """On `Conflict` (True). Nothing scales the workload, because its autoscaler is disabled and
+    `spec.tuning.replicas.mode` is Recommend. Run `agentscaler handover --undo`, or set the mode to Auto."""
     FOREIGN_WRITER = "ForeignWriter"
     """On `Conflict` (True). Another client, such as Helm or a GitOps controller, keeps changing the Deployment's
     `spec.replicas`. The operator scales out only after a backoff, and does not scale in until the writes have stopped

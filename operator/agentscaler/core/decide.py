@@ -12,8 +12,8 @@ The order matters: the workers come first, because they determine both the cache
 
 Invariants, whatever the metrics say:
 
-- No setting in mode Auto leaves the user's bounds, unless another controller also sets the replicas. In the other
-  modes, `spec.replicas` applies as it is. A service that the user has scaled to zero stays at zero.
+- No setting in mode Auto leaves the user's bounds, unless another controller sets or bounds the replicas. In the
+  other modes, `spec.replicas` applies as it is. A service that the user has scaled to zero stays at zero.
 - While metrics are missing, capacity may stay or rise, but the operator does not lower it. The exception is a lack of
   memory, which may still lower the workers and the cache. The user can lower a setting, for example with its maximum.
 - The user's pauses and modes, and a conflict with another autoscaler, apply to every setting that they cover.

@@ -26,11 +26,11 @@ def test_every_constraint_is_listed_with_its_reason():
 
 def test_the_page_has_the_order_of_the_code(monkeypatch):
     assert labels("Needs")[-1] == "pile-up"
-    assert labels("Guards")[-3:] == ["minimum", "maximum", "schedule"]
+    assert labels("Guards")[-5:] == ["minimum", "maximum", "schedule", "hpa-minimum", "hpa-maximum"]
     monkeypatch.setattr(other_needs, "NEEDS", other_needs.NEEDS[::-1])
     monkeypatch.setattr(priority, "GUARDS", priority.GUARDS[::-1])
     assert labels("Needs")[-1] == "objective"
-    assert labels("Guards")[:3] == ["minimum", "maximum", "schedule"]
+    assert labels("Guards")[:5] == ["hpa-minimum", "hpa-maximum", "minimum", "maximum", "schedule"]
 
 
 def test_a_guard_without_a_purpose_fails_the_check(monkeypatch):
@@ -51,7 +51,7 @@ def test_a_cause_without_a_remedy_fails_the_check(monkeypatch):
 def test_a_rule_or_a_cause_that_no_stage_lists_fails_the_check(monkeypatch):
     monkeypatch.setattr(other_needs, "NEEDS", other_needs.NEEDS[:-1])
     monkeypatch.setattr(priority, "GUARDS", priority.GUARDS[:-1])
-    with pytest.raises(ValueError, match=r"lists Rule\.PILE_UP, Cause\.SCHEDULE"):
+    with pytest.raises(ValueError, match=r"lists Rule\.PILE_UP, Cause\.HPA_MINIMUM"):
         rules_reference.generate()
 
 

@@ -22,7 +22,6 @@ MAX_COUNTED_WRITES = 7
 """The most foreign writes that count, which caps the backoff at eight minutes."""
 _UNNAMED = "A client"
 """The writer of a zero. The API server records no manager for a zero that is written through `/scale`."""
-_KEDA = "autoscaling.keda.sh"
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,8 +164,8 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Mapping[Scal
         return ConflictFacts(
             Reason.FOREIGN_AUTOSCALER,
             f"{named} also scales {workload.kind} {workload.namespace}/{workload.name}, so the operator does not "
-            "change replicas. Delete that autoscaler, or set tuning.replicas.mode to Off to keep it. If a chart "
-            "creates it, leave the chart's autoscaling on, and first deploy the release through `agentscaler inject`.",
+            f"change replicas. To disable that autoscaler, run `{_handover(record)}`. If a chart creates it, leave the "
+            "chart's autoscaling on. To keep the autoscaler, set tuning.replicas.mode to Off.",
         )
     if replicas_mode(record) == "Auto" and (named := autoscalers.get(itself)):
         return ConflictFacts(
@@ -175,6 +174,22 @@ def autoscaler_conflict(record: AgentDeploymentRecord, autoscalers: Mapping[Scal
             "replicas. Delete that autoscaler, or set tuning.replicas.mode to Off.",
         )
     return None
+
+
+def unscaled_conflict(record: AgentDeploymentRecord, disabled: str) -> ConflictFacts | None:
+    """Return a conflict if the operator only recommends a count beside a disabled autoscaler with this title."""
+    if not disabled or replicas_mode(record) != "Recommend":
+        return None
+    return ConflictFacts(
+        Reason.AUTOSCALER_DISABLED,
+        f"Nothing scales {record.target}, because {disabled} is disabled and tuning.replicas.mode is Recommend. "
+        f"Run `{_handover(record)} --undo`, or set the mode to Auto.",
+        may_grow=True,
+    )
+
+
+def _handover(record: AgentDeploymentRecord) -> str:
+    return f"agentscaler handover {record.target.kind.lower()}/{record.target_name} --namespace {record.namespace}"
 
 
 def stored_conflict(record: AgentDeploymentRecord) -> ConflictFacts | None:
@@ -215,29 +230,3 @@ def scale_target(body: Mapping[str, Any]) -> ScaleTarget:
     group = str(reference.get("apiVersion") or "apps/v1").rpartition("/")[0]
     kind = str(reference.get("kind") or "Deployment")
     return ScaleTarget(body["metadata"]["namespace"], group, kind, str(reference.get("name", "")))
-
-
-def active_name(body: Mapping[str, Any]) -> str | None:
-    """Return the name of an HPA or a ScaledObject, or None if it is inactive."""
-    return None if _is_paused(body) or _is_disabled(body) else str(body["metadata"]["name"])
-
-
-def _is_paused(scaled_object: Mapping[str, Any]) -> bool:
-    """Return whether KEDA has paused a ScaledObject. With `paused-replicas`, KEDA first scales to that count."""
-    annotations = scaled_object["metadata"].get("annotations") or {}
-    size = annotations.get(f"{_KEDA}/paused-replicas")
-    if size is not None:
-        # Pausing at zero stops the service on purpose, so the operator must not start it.
-        return size != "0" and (scaled_object.get("status") or {}).get("pausedReplicaCount") is not None
-    # KEDA treats a value that Go cannot parse as a boolean as true.
-    return annotations.get(f"{_KEDA}/paused", "false") not in {"0", "f", "F", "false", "FALSE", "False"}
-
-
-def _is_disabled(hpa: Mapping[str, Any]) -> bool:
-    """Return whether an HPA is inactive: both directions are disabled, or KEDA no longer serves its metrics."""
-    behavior = (hpa.get("spec") or {}).get("behavior") or {}
-    if all((behavior.get(way) or {}).get("selectPolicy") == "Disabled" for way in ("scaleUp", "scaleDown")):
-        return True
-    by_keda = (hpa["metadata"].get("labels") or {}).get("app.kubernetes.io/managed-by") == "keda-operator"
-    conditions = (hpa.get("status") or {}).get("conditions") or ()
-    return by_keda and any(each["type"] == "ScalingActive" and each["status"] == "False" for each in conditions)

@@ -30,6 +30,7 @@ from agentscaler.kube.read.conflicts import (
     sets_replicas,
     shared_conflict,
     stored_conflict,
+    unscaled_conflict,
 )
 from agentscaler.kube.read.live_state import (
     ConfigMapFacts,
@@ -93,6 +94,11 @@ class _Autoscalers(NamedTuple):
     """What is known about other autoscalers of one object."""
 
     found: Mapping[ScaleTarget, str]
+    """The active ones."""
+    disabled: str
+    """The title of one that names the workload and is disabled, or ""."""
+    bounds: tuple[int, int] | None
+    """Those of a disabled HPA."""
     unread: str
     """Why they are not known at present."""
     loaded: bool
@@ -317,6 +323,7 @@ class Targets:
             preserving_services=tuple(needs.preserving_services.read().values) if needs.preserving_services else (),
             conflict=conflict,
             hidden_autoscalers=autoscalers.forbidden,
+            hpa_bounds=autoscalers.bounds,
             mesh=tracked.pods.mesh if workload is not None and workload.template.gate_image else None,
             problems=tuple(problems(record, workload, config_map, container)),
             container=container,
@@ -389,9 +396,11 @@ class Targets:
     ) -> ConflictFacts | None:
         claims = self._claims[tracked.target]
         conflict = shared_conflict(record, filter(None, map(self._store.get, claims))) if len(claims) > 1 else None
-        if conflict is None and autoscalers.found:
-            return autoscaler_conflict(record, autoscalers.found)
-        return conflict
+        return (
+            conflict
+            or autoscaler_conflict(record, autoscalers.found)
+            or unscaled_conflict(record, autoscalers.disabled)
+        )
 
 
 def _standby(record: AgentDeploymentRecord, needs: Needs) -> StandbyFacts | None:
@@ -441,15 +450,21 @@ def _any_forbidden(errors: Sequence[KubeError]) -> bool:
 def _autoscalers(needs: Needs) -> _Autoscalers:
     found: dict[ScaleTarget, str] = {}
     forbidden: dict[str, str] = {}
+    disabled = ""
+    bounds: tuple[int, int] | None = None
     unread, loaded = "", True
     for kind, target, source in needs.autoscalers:
         view = source.read()
         if isinstance(view.error, NotFound):
             continue  # The cluster does not have this kind.
-        if view.values:
-            found[target] = f"{kind} {target.namespace}/{min(view.values)}"
+        for each in sorted(view.values, key=lambda each: each.name, reverse=True):
+            if each.is_active:
+                found[target] = f"{kind} {target.namespace}/{each.name}"
+            elif target.kind == needs.ref.kind:
+                disabled = f"{kind} {target.namespace}/{each.name}"
+                bounds = each.bounds or bounds
         if isinstance(view.error, Forbidden):
             forbidden[kind] = sentence(str(view.error))
         elif view.error is not None:
             unread, loaded = unread or sentence(str(view.error)), loaded and view.loaded
-    return _Autoscalers(found, unread, loaded, " ".join(forbidden.values()))
+    return _Autoscalers(found, disabled, bounds, unread, loaded, " ".join(forbidden.values()))

@@ -5,7 +5,8 @@ from typing import Any
 
 import pytest
 
-from agentscaler.kube.read.conflicts import ForeignWriters, active_name
+from agentscaler.kube.read.autoscalers import is_active
+from agentscaler.kube.read.conflicts import ForeignWriters
 from agentscaler.kube.read.live_state import LiveState
 from agentscaler.kube.read.live_state_parser import (
     config_map_facts,
@@ -288,9 +289,9 @@ def test_keda_hpa_is_active_only_while_its_metrics_are_served(answered: str, dri
         "spec": {"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "one"}},
         "status": {"conditions": [{"type": "ScalingActive", "status": answered}]},
     }
-    assert (active_name(hpa) is not None) == drives
+    assert is_active(hpa) == drives
     hpa["metadata"] = {"namespace": "agents", "name": "cpu"}
-    assert active_name(hpa) is not None, "an HPA whose metrics are briefly unavailable will resume"
+    assert is_active(hpa), "an HPA whose metrics are briefly unavailable will resume"
 
 
 @pytest.mark.parametrize(("size", "drives"), [("4", False), ("0", True)])
@@ -304,7 +305,7 @@ def test_scaled_object_paused_at_zero_remains_a_conflict(size: str, drives: bool
         "spec": {"scaleTargetRef": {"name": "one"}},
         "status": {"pausedReplicaCount": int(size)},
     }
-    assert (active_name(paused) is not None) == drives
+    assert is_active(paused) == drives
 
 
 class TestForeignWriters:

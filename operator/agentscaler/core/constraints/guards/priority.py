@@ -88,5 +88,6 @@ GUARDS: tuple[Guard, ...] = (
     spec.reachability,
     spec.unstated_maximum,
     spec.bounds,
+    spec.disabled_hpa,
 )
 """All guards, in order of rising priority."""

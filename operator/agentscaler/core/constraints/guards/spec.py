@@ -117,6 +117,16 @@ def bounds(ctx: DecisionContext) -> Iterator[Constraint]:
             yield Constraint(Cause.MAXIMUM, max=allowed_range.max, setting=setting)
 
 
+def disabled_hpa(ctx: DecisionContext) -> Iterator[Constraint]:
+    """Keep the replicas within the bounds of a disabled HPA, because its controller would undo any other count."""
+    if ctx.target.hpa_bounds is None:
+        return
+    minimum, maximum = ctx.target.hpa_bounds
+    if minimum > 1:  # An HPA leaves a workload at zero alone, so its usual minimum of 1 lets a service sleep.
+        yield Constraint(Cause.HPA_MINIMUM, min=minimum, reported=True)
+    yield Constraint(Cause.HPA_MAXIMUM, max=maximum, reported=True)
+
+
 def _replica_bounds(ctx: DecisionContext) -> Iterator[Constraint]:
     """Yield the user's minimum and maximum of replicas.
 
