@@ -60,7 +60,7 @@ COMMANDS: Final = {
     "handover": Entry(
         _MIGRATE,
         "adoption.handover",
-        "Keep a running workload's replica count when replicas is removed from its manifest.",
+        "Hand a running workload's replica count over to the operator, without changing a pod.",
     ),
     "simulate": Entry(
         _TRY,

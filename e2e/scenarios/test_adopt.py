@@ -50,7 +50,7 @@ RETURN_SECONDS = 480
 DRAIN_SECONDS = 30
 """A removed pod has finished or lost its runs after this time."""
 LOOK_SECONDS = 5.0
-PRINTED_COMMAND = re.compile(r"^#\s+\$ (.+)$", re.MULTILINE)
+PRINTED_COMMAND = re.compile(r"^  \$ (.+)$", re.MULTILINE)
 
 
 @dataclass(frozen=True)
@@ -189,17 +189,18 @@ class Adoption:
             self._say(f"clients: {load.stats()}")
 
     def _start_trial(self) -> None:
-        """Apply the output of `adopt`, and type the commands in its comments."""
+        """Apply the output of `adopt`, and type the command for the gate if `status` prints one."""
         series = f'{self._service.series},namespace="{self._namespace}"}}'
         wait(lambda: self._cluster.query(series), series)
         manifest = yaml.safe_dump_all(manifests(self._cluster, self._service))
         (self._directory / "manifest.yaml").write_text(manifest)
-        printed = self._type(f"agentscaler adopt {self._name} {self._place} {self._prometheus}")
-        self._file.write_text(printed)
+        self._type(f"agentscaler adopt {self._name} {self._place} {self._prometheus} > {self._file.name}")
+        printed = self._file.read_text()
         if self._service.seen not in " ".join(printed.replace("#", " ").split()):
             self._faults.append(f"adopt did not say '{self._service.seen}'")
         self._type(f"kubectl apply -f {self._file.name}")
-        for command in PRINTED_COMMAND.findall(printed):
+        steps = self._type(f"agentscaler status {self._name} {self._place}")
+        for command in (each for each in PRINTED_COMMAND.findall(steps) if "inject" in each):
             self._type(command.replace("MANIFEST", "manifest.yaml"))
             self._cluster.wait_rolled_out(self._namespace, self._name)
 
@@ -213,7 +214,7 @@ class Adoption:
         agd["spec"]["tuning"]["replicas"]["mode"] = "Auto"
         self._file.write_text(yaml.safe_dump(agd))
         self._type(f"kubectl apply -f {self._file.name}")
-        self._type(f"kubectl delete --ignore-not-found hpa {self._name} {self._place}")
+        self._type(f"agentscaler handover {self._name} {self._place}")
         for kind, status in (("Conflict", "False"), ("Ready", "True")):
             self._expect(partial(self._has_condition, kind, status), STEADY_SECONDS, f"{kind}={status}")
 

@@ -10,7 +10,7 @@ import time
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from e2e.tutorials.pages import PORT_FORWARD, ROOT, Command, File
+from e2e.tutorials.pages import ROOT, Command, File
 from harness.load_generator import Record
 from harness.process import wait_until
 
@@ -74,13 +74,6 @@ class Reader:
                 assert process.poll() is None, f"`{command}` ended early."
             finally:
                 process.terminate()
-
-    @contextmanager
-    def forwarding_prometheus(self, file: Path) -> Iterator[None]:
-        """Run the pages' port-forward for the whole context, with its standard output in a file."""
-        with self.in_background(PORT_FORWARD.removesuffix(" &"), file):
-            self.wait(lambda: "Forwarding from 127.0.0.1" in file.read_text(), "the forwarding of port 9090")
-            yield
 
     def json(self, command: str) -> Any:
         """Run a command that prints JSON, and return the value."""

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 
+from agentscaler.kube.read.autoscalers import is_active
 from e2e.tutorials import pages
 from e2e.tutorials.pages import ROOT, Command, File
 from e2e.tutorials.reader import Reader
@@ -95,8 +96,8 @@ def reader(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Reader]:
 
 def test_trial_switch_release_and_way_back_fail_no_run(reader: Reader, tmp_path: Path) -> None:
     steps = pages.steps(pages.MIGRATION)
-    marks = [steps.index(Command(text)) for text in (pages.COMPARE, pages.HANDOVER, pages.NEW_VERSION, pages.WAY_BACK)]
-    compare, switch, release, way_back = marks
+    marks = (pages.ADOPT, pages.COMPARE, pages.SWITCH, pages.NEW_VERSION, pages.WAY_BACK)
+    adopt, compare, switch, release, way_back = (steps.index(Command(text)) for text in marks)
     load = next(index for index, step in enumerate(steps) if "load.yaml" in step.text)
     # Every check is made and reported, so that one run of this long scenario shows all faults.
     faults: list[str] = []
@@ -105,21 +106,22 @@ def test_trial_switch_release_and_way_back_fail_no_run(reader: Reader, tmp_path:
     start_other_clients(reader, tmp_path)
     first_pods = pods(reader)
     with reader.in_background(WATCH, tmp_path / "counts"):
-        follow(reader, steps[load + 1 : steps.index(Command(pages.PORT_FORWARD))])
-        with reader.forwarding_prometheus(tmp_path / "forwarded"):
-            faults += wrong_verdicts(reader)
+        follow(reader, steps[load + 1 : adopt])
+        reader.wait(lambda: "recognizes the pods'" in reader.output(pages.ADOPT.partition(" > ")[0]), "the metrics")
+        follow(reader, steps[adopt:compare])
+        faults += wrong_verdicts(reader)
 
-        follow(reader, steps[compare + 1 : switch + 1])
         assert pods(reader) == first_pods
-        follow(reader, steps[switch + 1 : release])
-        assert autoscalers(reader) == set()
+        follow(reader, steps[switch:release])
+        active = autoscalers(reader)
+        assert (SUPPORT in active, "no-metrics" in active) == (False, True)
         time.sleep(WATCH_SECONDS)
         reader.type("kubectl get agd")
         faults += lost_pods(first_pods, pods(reader))
         reader.type(f"kubectl wait agd/{SUPPORT} --for=condition=ScalingActive --timeout=1m")
 
         follow(reader, steps[release:way_back])
-        assert autoscalers(reader) == set()
+        assert autoscalers(reader) == active
         released_pods = pods(reader)
         assert all(released_pods[name].isdisjoint(first_pods[name]) for name in NAMES)
 
@@ -137,8 +139,8 @@ def follow(reader: Reader, steps: list[File | Command]) -> None:
     """Take each step as typed, and then for each other service."""
     for step in steps:
         reader.follow([step], {})
-        # The other services have clients of their own, and do not all become Ready.
-        if SUPPORT in step.text and "load.yaml" not in step.text and "condition=Ready" not in step.text:
+        # The other services have clients of their own.
+        if SUPPORT in step.text and "load.yaml" not in step.text:
             for other in OTHERS:
                 follow_for(reader, step, other)
 
@@ -197,7 +199,9 @@ def pods(reader: Reader) -> dict[str, set[str]]:
 
 
 def autoscalers(reader: Reader) -> set[str]:
-    return {each["metadata"]["name"] for each in reader.json("kubectl get hpa --output json")["items"]} & set(NAMES)
+    """Return the services whose HPA is active."""
+    active = filter(is_active, reader.json("kubectl get hpa --output json")["items"])
+    return {each["metadata"]["name"] for each in active} & set(NAMES)
 
 
 def lost_pods(before: dict[str, set[str]], after: dict[str, set[str]]) -> Iterator[str]:

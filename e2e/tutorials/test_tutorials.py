@@ -20,7 +20,6 @@ from harness.load_generator import summarize
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from pathlib import Path
 
 TARGET_SECONDS = 30.0
 """The tutorials' objective for the 95th percentile of the latency."""
@@ -49,21 +48,20 @@ def reader() -> Iterator[Reader]:
         Reader().type(pages.KIND_DOWN)
 
 
-def test_first_tutorial_takes_an_overloaded_deployment_to_a_met_objective(reader: Reader, tmp_path: Path) -> None:
+def test_first_tutorial_takes_an_overloaded_deployment_to_a_met_objective(reader: Reader) -> None:
     def verify() -> None:
         time.sleep(OVERLOAD_SECONDS)
         wait_for_the_objective(reader)
 
-    def wait_for_the_trial() -> None:
-        reader.wait(lambda: reader.attempt(pages.FIRST_COMPARE).returncode == 0, "a recorded trial")
-
     steps = pages.steps(pages.FIRST_TUTORIAL)
-    forward = steps.index(pages.Command(pages.PORT_FORWARD))
-    reader.follow(steps[:forward], {})
-    with reader.forwarding_prometheus(tmp_path / "forwarded"):
-        look = pages.ADOPT.partition(" > ")[0]
-        reader.wait(lambda: EXPORTER in reader.output(look), "the service's metrics in Prometheus")
-        reader.follow(steps[forward + 1 :], {pages.HANDOVER: wait_for_the_trial, pages.STATUS: verify})
+    adopt = steps.index(pages.Command(pages.ADOPT))
+    compare = steps.index(pages.Command(pages.FIRST_COMPARE))
+    reader.follow(steps[:adopt], {})
+    look = pages.ADOPT.partition(" > ")[0]
+    reader.wait(lambda: EXPORTER in reader.output(look), "the service's metrics in Prometheus")
+    reader.follow(steps[adopt:compare], {})
+    reader.wait(lambda: reader.attempt(pages.FIRST_COMPARE).returncode == 0, "a recorded dry run")
+    reader.follow(steps[compare:], {pages.STATUS: verify})
 
     status = agent_deployment(reader)["status"]
     assert status["metrics"]["exporter"] == EXPORTER

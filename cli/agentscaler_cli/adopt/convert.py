@@ -12,24 +12,23 @@ from agentscaler.api.values import DNS_LABEL
 from agentscaler.files.manifest_objects import WORKLOADS, at, name_of, namespace_of, title
 from agentscaler_cli.adopt.draft import AdoptError, Body, Draft, mapping
 from agentscaler_cli.adopt.hpa import convert_hpa
-from agentscaler_cli.adopt.http_scaled_object import HTTP_SCALED_OBJECT, convert_http_scaled_object
+from agentscaler_cli.adopt.http_scaled_object import convert_http_scaled_object
 from agentscaler_cli.adopt.ingress import why_not
 from agentscaler_cli.adopt.scaled_object import convert_scaled_object
-from agentscaler_cli.adopt.switch import add_switch_steps
+from agentscaler_cli.workload.model import AUTOSCALER_ANNOTATION, HTTP_SCALED_OBJECT, keda_owner
+from agentscaler_cli.workload.single_copy import CLAIM
 
 _CONVERTERS: Final = {
     "HorizontalPodAutoscaler": convert_hpa,
     "ScaledObject": convert_scaled_object,
     HTTP_SCALED_OBJECT: convert_http_scaled_object,
 }
-KINDS: Final = (*_CONVERTERS, *WORKLOADS)
-"""The kinds of which `convert` reads more than the kind."""
-_KEDA_LABEL: Final = "scaledobject.keda.sh/name"
+KINDS: Final = (*_CONVERTERS, *WORKLOADS, CLAIM)
+"""The kinds of which the command reads more than the kind."""
 _RETIRED_VERSIONS: Final = ("extensions/v1beta1", "apps/v1beta1", "apps/v1beta2")
 _INTEGRATION: Final = (
-    "Have Prometheus scrape the pods' HTTP metrics. If they export none, set spec.gate, "
-    "and add the gate with `agentscaler inject --agent-deployment FILE`. With --prometheus, `agentscaler adopt` looks "
-    "at the pods' metrics, and writes the fields."
+    "Have Prometheus scrape the pods' HTTP metrics. If they export none, set spec.gate. With --prometheus, "
+    "`agentscaler adopt` looks at the pods' metrics, and writes the fields."
 )
 
 
@@ -43,7 +42,7 @@ def convert(objects: Sequence[Body]) -> list[Draft]:
     """
     autoscalers = [each for each in objects if each["kind"] in _CONVERTERS]
     if not autoscalers and (unscaled := [without_autoscaler(each) for each in objects if each["kind"] in WORKLOADS]):
-        _make_names_unique(unscaled)
+        make_names_unique(unscaled)
         return unscaled
     if not autoscalers:
         found = ", ".join(dict.fromkeys(each["kind"] for each in objects)) or "no Kubernetes object"
@@ -64,7 +63,7 @@ def convert(objects: Sequence[Body]) -> list[Draft]:
         first = drafts.setdefault((namespace_of(each), target["kind"], target["name"]), draft)
         if first is not draft:
             first.omit(title(each), "It scales the same workload. Convert it separately, and keep one result.")
-    _make_names_unique(list(drafts.values()))
+    make_names_unique(list(drafts.values()))
     return list(drafts.values())
 
 
@@ -74,22 +73,10 @@ def without_autoscaler(workload: Body) -> Draft:
     reference = {"apiVersion": version, "kind": workload["kind"], "name": name_of(workload)}
     draft = Draft(f"{title(workload)}, which has no autoscaler", _metadata(workload, reference), reference)
     draft.carry_bound("spec.replicas", "min", at(workload, "spec", "replicas") or 1)
-    draft.add_input_step(_INTEGRATION)
-    draft.next_steps.append("Set min and max.")
-    add_switch_steps(draft, workload)
+    draft.add_input_check(_INTEGRATION)
+    draft.checks.append("Check min and max. With the current count as min, a dry run cannot show a saving.")
+    _check_permission(draft)
     return draft
-
-
-def keda_owner(body: Body) -> str | None:
-    """Return the name of the ScaledObject from which KEDA generated an HPA."""
-    if body["kind"] != "HorizontalPodAutoscaler":
-        return None
-    owners = at(body, "metadata", "ownerReferences")
-    names = (
-        at(each, "name") for each in (owners if isinstance(owners, list) else ()) if at(each, "kind") == "ScaledObject"
-    )
-    name = next(names, None) or at(body, "metadata", "labels", _KEDA_LABEL)
-    return str(name) if name else None
 
 
 def _draft(autoscaler: Body) -> Draft:
@@ -104,11 +91,18 @@ def _draft(autoscaler: Body) -> Draft:
         raise AdoptError(f"{source}: {error}") from None
     if "externalDemand" not in draft.replicas:
         reason = f"{why_not(draft.ingress_metric)} " if draft.ingress_metric else ""
-        draft.add_input_step(reason + _INTEGRATION)
-    if (target["apiVersion"], target["kind"]) != (DEFAULT_API_VERSION, DEFAULT_KIND):
-        draft.next_steps.append(f"Add the resource of kind {target['kind']} to the Helm value rbac.scaleTargets.")
-    add_switch_steps(draft, autoscaler)
+        draft.add_input_check(reason + _INTEGRATION)
+    _check_permission(draft)
+    draft.metadata["annotations"] = {AUTOSCALER_ANNOTATION: f"{autoscaler['kind']}/{name_of(autoscaler)}"}
     return draft
+
+
+def _check_permission(draft: Draft) -> None:
+    target = draft.spec["scaleTargetRef"]
+    if (target["apiVersion"], target["kind"]) != (DEFAULT_API_VERSION, DEFAULT_KIND):
+        draft.checks.append(
+            f"Add the resource of kind {target['kind']} to the operator's Helm value rbac.scaleTargets."
+        )
 
 
 def _target(reference: Body, source: str) -> Body:
@@ -130,7 +124,8 @@ def _metadata(source: Body, target: Body) -> Body:
     return {"name": name, **({"namespace": namespace} if namespace else {})}
 
 
-def _make_names_unique(drafts: Sequence[Draft]) -> None:
+def make_names_unique(drafts: Sequence[Draft]) -> None:
+    """Number the drafts that would replace each other."""
     taken: set[tuple[str | None, str]] = set()
     for metadata in (each.metadata for each in drafts):
         stem, number = metadata["name"][: MAX_LABEL_LENGTH - 5].rstrip("-"), 1

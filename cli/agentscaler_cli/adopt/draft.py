@@ -11,7 +11,7 @@ from agentscaler.api.crd import API_VERSION, KIND
 from agentscaler.api.spec import MAX_REPLICAS, SpecError, parse_spec
 from agentscaler.files.manifest_objects import at
 from agentscaler.files.yaml_files import dumped
-from agentscaler_cli.adopt.notes import Note, plain_lines, wrapped
+from agentscaler_cli.terminal.notes import Note, wrapped
 
 Body = dict[str, Any]
 
@@ -47,8 +47,12 @@ class Draft:
         target: Its `scaleTargetRef`.
 
     Attributes:
-        preface: What a search for the input has found. It is printed first.
-        input_steps: Those of the next steps that such a search can replace.
+        input: What a search has found as the input, or "" without a search.
+        input_notes: What the user has to do about that input.
+        checks: What the conversion asks the user to do.
+        input_checks: Those of the checks that a search for the input can replace.
+        warnings: What the cluster or the workload shows.
+        next_step: What follows once the manifest is applied, if that is known.
         pod_metrics: The autoscaler's candidates for a gauge of the runs.
         ingress_metric: The metric of an ingress proxy on which the autoscaler scales, or "".
 
@@ -61,10 +65,13 @@ class Draft:
         self.metadata = metadata
         self.spec: Body = {"scaleTargetRef": target, "tuning": {name: {"mode": "Recommend"} for name in _SETTINGS}}
         self.spec["tuning"]["replicas"] |= {"min": None, "max": None}  # so that they are printed first
-        self.omissions: list[str] = []
-        self.next_steps: list[str] = []
-        self.preface: Sequence[Note] = ()
-        self.input_steps: list[str] = []
+        self.omissions: list[tuple[str, str]] = []
+        self.input = ""
+        self.input_notes: Sequence[Note] = ()
+        self.checks: list[str] = []
+        self.input_checks: list[str] = []
+        self.warnings: list[Note] = []
+        self.next_step: Note | None = None
         self.pod_metrics: list[PodMetric] = []
         self.ingress_metric = ""
         try:
@@ -105,10 +112,10 @@ class Draft:
         *parents, name = path.split(".")
         del at(self.spec, *parents)[name]
 
-    def add_input_step(self, step: str) -> None:
-        """Add a next step that is about the input."""
-        self.next_steps.append(step)
-        self.input_steps.append(step)
+    def add_input_check(self, step: str) -> None:
+        """Add a check that is about the input."""
+        self.checks.append(step)
+        self.input_checks.append(step)
 
     def carry_bound(self, origin: str, name: str, value: Any) -> None:
         """Set `min` or `max` of the replicas, within the supported range."""
@@ -119,23 +126,32 @@ class Draft:
 
     def omit(self, origin: str, why: str) -> None:
         """Record a part of the source that is not carried over, and what to do instead."""
-        self.omissions.append(f"{origin}: {why}")
+        self.omissions.append((origin, why))
 
     def omit_unknown(self, origin: str, fields: Mapping[str, Any], known: Iterable[str]) -> None:
         """Record the fields that the conversion did not read."""
         for name in sorted(fields.keys() - set(known)):
             self.omit(f"{origin}.{name}", "An AgentDeployment has no such field. Check whether you need it.")
 
-    def text(self) -> str:
-        """Return the manifest, below comments that list the omissions and the next steps."""
-        lines = plain_lines([*self.preface, Note(f"Converted from {self.source}.")])
-        for heading, notes in (("Not carried over:", self.omissions), ("Next steps:", self.next_steps)):
-            if notes:
-                lines += ["", heading, *(line for note in notes for line in wrapped(note, "- "))]
+    @property
+    def summary(self) -> str:
+        """The source and the input."""
+        return f"Converted from {self.source}. {self.input}".rstrip()
+
+    def notes(self) -> list[Note]:
+        """Return what the user has to know or to do now. It would go stale in a file."""
+        return [*dict.fromkeys(self.warnings), *self.input_notes, *map(Note, self.checks)]
+
+    def body(self) -> Body:
+        """Return the object."""
         spec = {name: value for name, value in self.spec.items() if name != "tuning"}  # tuning is printed last
         spec["tuning"] = {**self.spec["tuning"], "replicas": self.replicas}
-        body = {"apiVersion": API_VERSION, "kind": KIND, "metadata": self.metadata, "spec": spec}
-        return "\n".join([*(f"# {line}".rstrip() for line in lines), dumped(body)])
+        return {"apiVersion": API_VERSION, "kind": KIND, "metadata": self.metadata, "spec": spec}
+
+    def text(self) -> str:
+        """Return the manifest, below one comment on its input and one for each omission."""
+        comments = [self.summary, *(f"Not carried over: {origin}: {why}" for origin, why in self.omissions)]
+        return "\n".join([*(f"# {line}" for each in comments for line in wrapped(each)), dumped(self.body())])
 
 
 def mapping(value: Any, origin: str) -> Body:

@@ -6,6 +6,7 @@ import json
 from decimal import Decimal
 from typing import Any, Final
 
+from agentscaler.kube.read.autoscalers import DIRECTIONS, is_disabled
 from agentscaler_cli.adopt.draft import Body, Draft, mapping, mappings
 from agentscaler_cli.adopt.pod_metrics import record_hpa_metric
 
@@ -56,8 +57,12 @@ def convert_hpa(draft: Draft, spec: Body, annotations: Body) -> None:
 
 def carry_behavior(draft: Draft, origin: str, behavior: Any) -> None:
     """Carry over an HPA's `behavior` field by field, so that one invalid value does not lose the others."""
-    for direction, rules in mapping(behavior, origin).items():
-        for name, value in mapping(rules, f"{origin}.{direction}").items():
+    directions = {name: mapping(rules, f"{origin}.{name}") for name, rules in mapping(behavior, origin).items()}
+    if is_disabled(directions):  # The autoscaler was switched off, and the operator would never scale either.
+        for each in DIRECTIONS:
+            del directions[each]["selectPolicy"]
+    for direction, rules in directions.items():
+        for name, value in rules.items():
             written = f"{Decimal(str(value)):f}" if name == "tolerance" and isinstance(value, float) else value
             draft.carry(f"{origin}.{direction}.{name}", f"tuning.replicas.behavior.{direction}.{name}", written)
 

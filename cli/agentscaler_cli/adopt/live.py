@@ -1,23 +1,23 @@
-"""Finds the autoscaler of a workload in the cluster, and converts it."""
+"""Selects workloads in the cluster, and converts each with its autoscaler."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from collections.abc import Iterator
 
-from agentscaler.api.crd import API_VERSION
-from agentscaler.files.manifest_objects import at, name_of, title
-from agentscaler.files.yaml_files import objects_in
-from agentscaler.kube.client.errors import NotFound
-from agentscaler_cli.access.cluster import Cluster
-from agentscaler_cli.adopt.convert import convert, keda_owner, without_autoscaler
-from agentscaler_cli.adopt.draft import Body, Draft
-from agentscaler_cli.adopt.notes import Note
+from agentscaler.api.crd import KIND
+from agentscaler.api.spec import parse_spec
+from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, title
+from agentscaler.kube.watch.store import project
+from agentscaler.kube.workloads.reference import WorkloadRef
+from agentscaler_cli.access.selection import Named
+from agentscaler_cli.adopt.convert import convert, without_autoscaler
+from agentscaler_cli.adopt.draft import Draft
 from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.workload.model import HPA, SCALED_OBJECT, Workload, keda_owner
+from agentscaler_cli.workload.reader import Reader
 
-_AUTOSCALERS: Final = (("keda.sh/v1alpha1", "scaledobjects"), ("autoscaling/v2", "horizontalpodautoscalers"))
 
-
-def convert_named(cluster: Cluster, place: str, name: str) -> list[Draft]:
+def convert_named(reader: Reader, wanted: Named) -> list[Draft]:
     """Convert the autoscaler with a name, or else the workload with that name.
 
     Raises:
@@ -25,47 +25,56 @@ def convert_named(cluster: Cluster, place: str, name: str) -> list[Draft]:
         CliError: Nothing has that name.
         KubeError: A request failed.
     """
-    autoscalers = _autoscalers(cluster, place)
-    found = [each for each in autoscalers if name_of(each) == name] or _scaling(autoscalers, name)
+    place, kind, name = wanted
+    if kind == KIND:
+        target = project(reader.cluster.get(place, name)).target
+        kind, name = target.kind, target.name
+    if kind in WORKLOADS:
+        return [convert_workload(reader.of(reader.find(place, kind, name)))]
+    autoscalers = [*reader.listed(SCALED_OBJECT, place), *reader.listed(HPA, place)]
+    found = [each for each in autoscalers if name_of(each) == name and kind in {None, each["kind"]}]
+    if not found and kind is None:
+        found = [each for each in autoscalers if at(each, "spec", "scaleTargetRef", "name") == name]
     if found:
         owners = {keda_owner(each) for each in found} - {name_of(each) for each in found}
-        return convert([*(e for e in autoscalers if e["kind"] == "ScaledObject" and name_of(e) in owners), *found])
-    for plural in ("deployments", "statefulsets"):
-        for workload in _get(cluster, "apps/v1", place, f"{plural}/{name}"):
-            return [without_autoscaler(workload)]
-    known = f"use one of {', '.join(map(title, autoscalers))}" if autoscalers else "check the name and the namespace"
-    raise CliError(f"namespace {place} has no HPA, ScaledObject, Deployment or StatefulSet named {name}: {known}")
-
-
-def convert_workload(cluster: Cluster, workload: Body) -> Draft:
-    """Convert the autoscaler of a live workload, or the workload itself if it has none. See `convert_named`."""
-    found = _scaling(_autoscalers(cluster, workload["metadata"]["namespace"]), name_of(workload))
-    of_workload = [each for each in found if at(each, "spec", "scaleTargetRef", "kind") in {None, workload["kind"]}]
-    return convert(of_workload)[0] if of_workload else without_autoscaler(workload)
-
-
-def warn_if_adopted(cluster: Cluster, draft: Draft) -> None:
-    """Say so if applying the draft would replace an AgentDeployment, which may be what scales the workload by now."""
-    name = draft.metadata["name"]
-    namespace = draft.metadata.get("namespace") or cluster.namespace
-    if _get(cluster, API_VERSION, namespace, f"agentdeployments/{name}"):
-        warning = (
-            f"Warning: AgentDeployment {namespace}/{name} exists. Applying this file would replace its spec, and start "
-            "a dry run. If it scales the workload, copy only the fields that you need."
-        )
-        draft.preface = (*draft.preface, Note(warning))
-
-
-def _autoscalers(cluster: Cluster, place: str) -> list[Body]:
-    return [each for version, plural in _AUTOSCALERS for each in _get(cluster, version, place, plural)]
-
-
-def _scaling(autoscalers: list[Body], workload: str) -> list[Body]:
-    return [each for each in autoscalers if at(each, "spec", "scaleTargetRef", "name") == workload]
-
-
-def _get(cluster: Cluster, version: str, namespace: str, resource: str) -> list[dict[str, Any]]:
+        return convert([*(e for e in autoscalers if e["kind"] == SCALED_OBJECT and name_of(e) in owners), *found])
     try:
-        return list(objects_in([cluster.raw(f"/apis/{version}/namespaces/{namespace}/{resource}")]))
-    except NotFound:  # also if KEDA is not installed
-        return []
+        return [without_autoscaler(reader.find(place, kind, name))]
+    except CliError:
+        known = (
+            f"use one of {', '.join(map(title, autoscalers))}" if autoscalers else "check the name and the namespace"
+        )
+        raise CliError(f"namespace {place} has no {kind or 'autoscaler or workload'} named {name}: {known}") from None
+
+
+def convert_workload(workload: Workload) -> Draft:
+    """Convert the autoscaler of a workload, or the workload itself if it has none. See `convert_named`."""
+    return convert(workload.autoscalers)[0] if workload.autoscalers else without_autoscaler(workload.body)
+
+
+def listed_workloads(reader: Reader, namespace: str, selector: str) -> Iterator[Workload]:
+    """Yield the workloads of a namespace, or of all if it is empty, that match a label selector."""
+    bodies = (each for kind in WORKLOADS for each in reader.listed(kind, namespace, selector))
+    return map(reader.of, sorted(bodies, key=lambda each: (namespace_of(each), name_of(each))))
+
+
+def why_left_out(workload: Workload, operator_namespace: str) -> str:
+    """Return why a workload that the user has not named gets no AgentDeployment, or ""."""
+    if namespace_of(workload.body).startswith("kube-"):
+        return "Its namespace belongs to Kubernetes."
+    if namespace_of(workload.body) == operator_namespace:
+        return "Its namespace is that of the operator."
+    if existing := workload.agent_deployment:
+        return f"AgentDeployment {name_of(existing)} already adopts it."
+    if workload.owner.controller:
+        return f"{workload.owner.controller} owns it, and may undo a change of its replicas."
+    if not workload.replicas and not workload.autoscalers:
+        return "It is scaled to zero."
+    return ""
+
+
+def workload_of(reader: Reader, draft: Draft) -> Body | None:
+    """Return the workload that a draft names, or None if it does not exist."""
+    reference = parse_spec(draft.spec).scale_target_ref
+    assert reference is not None
+    return reader.read(draft.metadata.get("namespace") or reader.cluster.namespace, WorkloadRef.of(reference))

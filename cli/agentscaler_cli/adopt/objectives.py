@@ -72,12 +72,12 @@ def carry_objective(draft: Draft, origin: str, trigger: Body, options: Options) 
         return False
     for option in _CONNECTION_OPTIONS:
         options.get(option)
-    draft.next_steps.append(
+    draft.checks.append(
         f"Check objectives.{name}, which comes from {origin}. The trigger reads {metric}, but the operator chooses "
         "a metric of the pods itself. `agentscaler status` shows its choice, and spec.signals.overrides changes it."
     )
     if trigger.get("metricType", "AverageValue") == "AverageValue":
-        draft.next_steps.append(
+        draft.checks.append(
             f"Check the target of objectives.{name}. The trigger's metricType is AverageValue, so KEDA compares the "
             "threshold with the query's result divided by the pods. The objective applies to the result itself."
         )

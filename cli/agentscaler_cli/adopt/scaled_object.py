@@ -103,7 +103,7 @@ def _cron(draft: Draft, origin: str, options: Options) -> bool:
             f"Write fewer, longer windows in {_SCHEDULES}."
         )
     if not found.alternates:
-        draft.next_steps.append(
+        draft.checks.append(
             f"Check the schedules from {origin}. Its starts and ends do not alternate, and KEDA then treats it as "
             "active whenever the next end comes before the next start."
         )
@@ -121,12 +121,12 @@ def _queue(draft: Draft, origin: str, trigger: Body, options: Options) -> bool:
     queue = QUEUES[trigger["type"]](options)
     if not draft.carry(origin, "tuning.replicas.externalDemand", queue.demand):
         return False
-    draft.add_input_step(
+    draft.add_input_check(
         f"Have Prometheus scrape {queue.exporter}, because the operator does not connect to the broker. If that runs "
         f"in another namespace, set parameters.exporterNamespace. {queue.caveat}"
     )
     if "runningTemplate" not in queue.demand:
-        draft.add_input_step(queue.without_running)
+        draft.add_input_check(queue.without_running)
     return True
 
 
@@ -138,8 +138,8 @@ def _scale_to_zero(draft: Draft, *, can_wake: bool) -> None:
         return
     draft.carry_bound(origin, "min", 1)
     if "externalDemand" not in draft.replicas:
-        draft.next_steps.append(
-            "Apply this before you delete the ScaledObject. Otherwise a workload that KEDA has left at zero pods "
+        draft.checks.append(
+            "Apply this while KEDA is still active. Otherwise a workload that KEDA has left at zero pods "
             "counts as stopped by hand, and stays stopped until you scale it."
         )
     if can_wake and schedules:

@@ -12,7 +12,8 @@ from contextlib import suppress
 
 from agentscaler.files.manifest_objects import Body, at, helm_release
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
-from agentscaler_cli.inject.handover import LAST_APPLIED, revision_without_replicas
+from agentscaler_cli.inject.handover import revision_without_replicas
+from agentscaler_cli.workload.owner import LAST_APPLIED
 
 
 def replicas_source(workload: Body, helm_revision: str | None) -> str | None:
@@ -34,7 +35,7 @@ def replicas_source(workload: Body, helm_revision: str | None) -> str | None:
 def _does_chart_set_replicas(workload: Body, helm_revision: str | None) -> bool:
     if helm_revision is not None:
         with suppress(ValueError):
-            return revision_without_replicas(helm_revision, workload) is not None
+            return revision_without_replicas({"data": {"release": helm_revision}}, workload) is not None
     return any(each["manager"].startswith("helm") for each in _owners(workload))
 
 

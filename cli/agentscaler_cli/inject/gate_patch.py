@@ -7,7 +7,7 @@ from copy import deepcopy
 from typing import Any, Final
 
 from agentscaler.api.grace import KUBERNETES_GRACE_SECONDS
-from agentscaler.files.manifest_objects import at, helm_release, name_of
+from agentscaler.files.manifest_objects import at, name_of
 from agentscaler.kube.manifests.owned_objects import Body, equip, settings_name
 from agentscaler.kube.manifests.template_identity import drain_facts_of
 from agentscaler.kube.read.client_addresses import hidden_addresses, hiding_ports, preserving_service_of
@@ -20,8 +20,9 @@ from agentscaler.sidecar.no_limit import set_first_limit
 from agentscaler.sidecar.peers import add_routing
 from agentscaler.sidecar.running import args_of, container_fields, difference, image_of, sidecar_of, wanted_args
 from agentscaler.sidecar.shutdown import GRACE_FIELD
-from agentscaler_cli.inject.port_name import PORT_NAME
-from agentscaler_cli.workload.ports import pod_ports, tcp_ports
+from agentscaler_cli.workload.owner import port_applier
+from agentscaler_cli.workload.ports import PORT_NAME, pod_ports, tcp_ports
+from agentscaler_cli.workload.traffic import agent_of
 
 _BY_NAME: Final = frozenset({"containers", "initContainers", "volumes"})
 """Lists that a strategic merge patch merges by name, and whose order does not matter here."""
@@ -64,8 +65,8 @@ def patched_pod(record: AgentDeploymentRecord, deployment: Body, image: str, con
         _update(pod, record, image, wait_is_outage=workload.wait_is_outage)
         return pod
     wanted = record.spec_raw.get("container") or workload.template.agent(settings_name(record))
-    agent = next((each for each in pod["containers"] if each["name"] == wanted), None)
-    if agent is None:
+    agent = agent_of({"spec": {"template": {"spec": pod}}}, wanted)
+    if not agent:
         raise GateError(f"Deployment {record.target_name} has no container {wanted}. Correct spec.container.")
     if pod.get(GRACE_FIELD) == KUBERNETES_GRACE_SECONDS:  # The API server writes this into a template without one.
         del pod[GRACE_FIELD]
@@ -87,7 +88,7 @@ def check_unmanaged(deployment: Body) -> None:
     Raises:
         GateError: A tool manages the Deployment.
     """
-    if not sidecar_of(deployment["spec"]["template"]["spec"]) and (tool := _managing_tool(deployment)):
+    if not sidecar_of(deployment["spec"]["template"]["spec"]) and (tool := port_applier(deployment)):
         raise GateError(
             f"{tool} manages Deployment {name_of(deployment)}, and its next upgrade or rollback could fail after the "
             "patch. Pipe your manifests through `agentscaler inject` instead."
@@ -114,20 +115,6 @@ def check_client_addresses(deployment: Body, pod: Body, services: Iterable[Body]
     preserving = filter(None, map(preserving_service_of, services))
     if problem := hidden_addresses(preserving, at(template, "metadata", "labels") or {}, ports):
         raise GateError(problem)
-
-
-def _managing_tool(deployment: Body) -> str:
-    metadata = deployment["metadata"]
-    annotations = metadata.get("annotations") or {}
-    if release := helm_release(deployment):
-        return f"Helm release {release}"
-    if "kubectl.kubernetes.io/last-applied-configuration" in annotations:
-        return "`kubectl apply`"
-    for entry in metadata.get("managedFields") or ():
-        containers = at(entry, "fieldsV1", "f:spec", "f:template", "f:spec", "f:containers") or {}
-        if entry.get("operation") == "Apply" and any("f:ports" in each for each in containers.values()):
-            return f"The field manager {entry.get('manager')}"
-    return ""
 
 
 def service_advice(deployment: Body, changes: Body) -> str:

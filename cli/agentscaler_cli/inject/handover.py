@@ -6,41 +6,32 @@ their earlier fields from three places: Helm's stored revisions, kubectl's annot
 
 from __future__ import annotations
 
-import base64
-import gzip
 import json
 from copy import deepcopy
-from typing import Final
 
 from agentscaler.files.manifest_objects import Body, at, name_of, same_namespace
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
 from agentscaler_cli.inject.stream import Stream
+from agentscaler_cli.workload import helm
+from agentscaler_cli.workload.owner import LAST_APPLIED
 
-LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
-
-def revision_without_replicas(stored: str, workload: Body) -> str | None:
-    """Return a Helm revision without the workload's `replicas`, or None if it has none.
-
-    Args:
-        stored: `data.release` of the revision's Secret: JSON, compressed, and encoded by both Helm and Kubernetes.
-        workload: The live workload.
+def revision_without_replicas(secret: Body, workload: Body) -> str | None:
+    """Return `data.release` for the Secret of a Helm revision, without the workload's `replicas`. None if it has none.
 
     Raises:
         ValueError: The revision is not in Helm's format.
     """
-    try:
-        release = json.loads(gzip.decompress(base64.b64decode(base64.b64decode(stored))))
-        stream = Stream(release["manifest"], (workload["kind"],))
-    except (OSError, EOFError, KeyError, TypeError) as error:
-        raise ValueError(str(error)) from error
+    revision = helm.unpacked(secret)
+    stream = Stream(revision["manifest"], (workload["kind"],))
     for each in stream.objects():
         if name_of(each) == name_of(workload) and same_namespace(each, workload):
             each["spec"].pop("replicas", None)
     if not any(stream.changes()):
         return None
-    packed = gzip.compress(json.dumps({**release, "manifest": stream.text()}).encode(), mtime=0)
-    return base64.b64encode(base64.b64encode(packed)).decode()
+    return helm.packed(
+        {**revision, "manifest": stream.text().removesuffix("\n") + f"\n{helm.handover_comment(workload)}"}
+    )
 
 
 def metadata_without_replicas(workload: Body) -> Body:

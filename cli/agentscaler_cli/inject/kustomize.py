@@ -1,8 +1,11 @@
-"""Expresses the edits of a stream as a kustomize Component.
+"""Expresses the edits of a stream for kustomize.
 
 The patches are JSON patches, because kustomize's strategic merge reorders containers and variables, and replaces the
 lists of a custom resource. Each operation first tests what it relies on. If a later version of the chart differs there,
 the build fails instead of overwriting the difference.
+
+kustomize ignores a patch whose target matches nothing, but fails if the source of a replacement does. Each edited
+object is therefore also the source of a replacement that changes nothing.
 """
 
 from __future__ import annotations
@@ -15,10 +18,35 @@ from agentscaler.files.yaml_files import dumped
 from agentscaler_cli.inject.stream import Stream
 
 
+def transformers(stream: Stream) -> str:
+    """Return a file for `transformers`, which kustomize applies after the other edits of the same kustomization."""
+    changes = list(stream.changes())
+    checks = [("ReplacementTransformer", {"replacements": [_presence_check(before)]}) for before, _ in changes]
+    patches = [("PatchTransformer", _targeted_patch(*each)) for each in changes]
+    return "---\n".join(
+        dumped({"apiVersion": "builtin", "kind": kind, "metadata": {"name": f"agentscaler-{number}"}, **fields})
+        for number, (kind, fields) in enumerate([*checks, *patches], 1)
+    )
+
+
 def component(stream: Stream) -> str:
-    """Return a `kustomization.yaml` that makes the same edits."""
-    patches = [{"target": _target(before), "patch": _patch(before, after)} for before, after in stream.changes()]
-    return dumped({"apiVersion": "kustomize.config.k8s.io/v1alpha1", "kind": "Component", "patches": patches})
+    """Return a Component, whose `patches` also suit Flux. kustomize applies it before the other edits."""
+    changes = list(stream.changes())
+    patches = [_targeted_patch(*each) for each in changes]
+    # A Component applies its replacements after its patches, so a deleted object cannot be checked.
+    checks = [_presence_check(before) for before, after in changes if after is not None]
+    header = {"apiVersion": "kustomize.config.k8s.io/v1alpha1", "kind": "Component"}
+    return dumped({**header, "patches": patches, "replacements": checks})
+
+
+def _targeted_patch(before: Body, after: Body | None) -> Body:
+    name = name_of(before).replace(".", r"\.")  # kustomize reads it as a regular expression
+    return {"target": _identity(before) | {"name": name}, "patch": _patch(before, after)}
+
+
+def _presence_check(body: Body) -> Body:
+    target = {"select": _identity(body), "fieldPaths": ["kind"]}
+    return {"source": _identity(body) | {"fieldPath": "kind"}, "targets": [target]}
 
 
 def _patch(before: Body, after: Body | None) -> str:
@@ -29,10 +57,9 @@ def _patch(before: Body, after: Body | None) -> str:
     return dumped({"$patch": "delete", **identity})
 
 
-def _target(body: Body) -> Body:
+def _identity(body: Body) -> Body:
     group = str(body.get("apiVersion", "")).rpartition("/")[0]
-    name = name_of(body).replace(".", r"\.")  # kustomize reads it as a regular expression
-    target = {"group": group, "kind": body["kind"], "name": name, "namespace": namespace_of(body)}
+    target = {"group": group, "kind": body["kind"], "name": name_of(body), "namespace": namespace_of(body)}
     return {key: value for key, value in target.items() if value}
 
 

@@ -11,24 +11,11 @@ name is always `gate`, so that the pods of every earlier release with a gate hav
 from __future__ import annotations
 
 from collections.abc import Sequence
-from enum import StrEnum
-from typing import Final
 
 from agentscaler.files.manifest_objects import Body, title
 from agentscaler.sidecar.running import args_of, sidecar_of
 from agentscaler_cli.inject.stream import InjectError
-from agentscaler_cli.workload.ports import pod_ports, services_of, target_of, tcp_ports
-
-PORT_NAME: Final = "gate"
-
-
-class UnnamedPort(StrEnum):
-    """What the command does if a Service targets the agent's port by number, and that port has no name."""
-
-    NAME = "name"
-    """Name the port, and leave the traffic as it is."""
-    ROUTE = "route"
-    """Name the port, and make the Service target that name."""
+from agentscaler_cli.workload.ports import PORT_NAME, UnnamedPort, numeric_services, pod_ports, tcp_ports
 
 
 def settle_name(
@@ -49,7 +36,7 @@ def settle_name(
     Raises:
         InjectError: A Service needs the name, and the user has not chosen a step.
     """
-    services = [each for each in services_of(workload, objects) if port in map(target_of, tcp_ports(each["spec"]))]
+    services = numeric_services(workload, port, objects)
     pod = workload["spec"]["template"]["spec"]
     if sidecar_of(pod):  # The declaration of the port has moved to the gate's number.
         number: int | None = args_of(pod).listen_port

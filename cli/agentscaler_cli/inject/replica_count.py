@@ -7,26 +7,43 @@ does not reset the count.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator, Sequence
 from typing import Final
 
-from agentscaler.files.manifest_objects import Body, title
+from agentscaler.files.manifest_objects import Body, at, title
+from agentscaler.kube.read.autoscalers import PAUSED
 from agentscaler.kube.read.conflicts import replicas_mode
 from agentscaler.kube.watch.store import AgentDeploymentRecord
 from agentscaler_cli.inject.stream import Stream
+from agentscaler_cli.workload.model import HPA, SCALED_OBJECT
 
-AUTOSCALERS: Final = ("HorizontalPodAutoscaler", "ScaledObject")
-PAUSED: Final = "autoscaling.keda.sh/paused"
+AUTOSCALERS: Final = (HPA, SCALED_OBJECT)
 
 
 def release_count(
-    stream: Stream, workload: Body, autoscalers: Iterable[Body], record: AgentDeploymentRecord
+    stream: Stream, workload: Body, autoscalers: Sequence[Body], record: AgentDeploymentRecord, *, has_autoscaler: bool
 ) -> Iterator[str]:
-    """Remove the workload's `replicas`. In mode Auto, also remove its HPA and pause its ScaledObject.
+    """Remove the workload's `replicas` if something else sets it. In mode Auto, also retire its autoscalers.
+
+    Args:
+        stream: The manifests.
+        workload: The workload among them.
+        autoscalers: Its autoscalers among them.
+        record: Its AgentDeployment.
+        has_autoscaler: Whether that object names an autoscaler, which other manifests may contain.
 
     Yields:
-        A warning for each autoscaler that stays active only because the mode is unknown.
+        Warnings about a count that the user may not expect.
     """
+    if replicas_mode(record) == "Recommend" and not autoscalers and not has_autoscaler:
+        stated = at(workload, "spec", "replicas")
+        minimum = at(dict(record.spec_raw), "tuning", "replicas", "min")
+        if isinstance(stated, int) and isinstance(minimum, int) and stated < minimum:
+            yield (
+                f"The manifest sets the replicas of {title(workload)} to {stated}, below the minimum of {minimum}. "
+                "In mode Recommend, that count applies. Raise it in the manifest or in the chart's values."
+            )
+        return
     stream.remove_replicas(workload)
     for autoscaler in autoscalers:
         if not record.spec_raw:
@@ -39,7 +56,7 @@ def release_count(
 
 
 def _retire(stream: Stream, autoscaler: Body) -> None:
-    if autoscaler["kind"] == "ScaledObject":
+    if autoscaler["kind"] == SCALED_OBJECT:
         # KEDA can reset the count when a ScaledObject is deleted. A pause always keeps it.
         metadata = autoscaler["metadata"]
         metadata["annotations"] = {**(metadata.get("annotations") or {}), PAUSED: "true"}

@@ -1,22 +1,20 @@
-"""Finds what the gate or scaling would break: a gRPC or TLS port, a worker's probe port, or a volume for one node."""
+"""Finds a port that the gate would break, because it serves gRPC or TLS."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
-from agentscaler.files.manifest_objects import Body, at, name_of, same_namespace, title
+from agentscaler.files.manifest_objects import Body, at, name_of, title
 from agentscaler.sidecar.container import HTTP2
 from agentscaler_cli.inject.stream import InjectError
-from agentscaler_cli.workload.ports import is_for_metrics, service_ports
+from agentscaler_cli.workload.ports import service_ports
+from agentscaler_cli.workload.traffic import routes_to
 
 KINDS: Final = ("Ingress", "GRPCRoute")
 """The kinds that can declare the protocol of a Service."""
-CLAIM: Final = "PersistentVolumeClaim"
 
-_OPERATIONAL_PORT: Final = re.compile(r"metrics|probe|health|ready|liveness")
-_WORKER: Final = re.compile(r"(^|[-_.])workers?($|[-_.])")
 _PROTOCOL_ANNOTATION: Final = re.compile(r"protocol|scheme|grpc-(services|backend)")
 
 
@@ -58,39 +56,6 @@ def check_protocol(owner: Body, agent: Body, port: int, objects: Sequence[Body])
             )
 
 
-def worker_sign(owner: Body, agent: Body, port: int | None, objects: Sequence[Body]) -> str:
-    """Return why the agent looks like a queue worker, or "". It would keep taking jobs while a gate delays SIGTERM."""
-    ports = agent.get("ports") or ()
-    if all(map(is_for_metrics, ports)) and (ports or port is None):
-        return "declares no port for requests"
-    if port is not None and any(not is_for_metrics(each) for _, each in service_ports(owner, agent, port, objects)):
-        return ""
-    if ports and all(_OPERATIONAL_PORT.search(str(each.get("name"))) for each in ports):
-        return "declares only ports for probes or metrics"
-    words = [
-        *(agent.get("command") or ()),
-        *(agent.get("args") or ()),
-        *(each.get("value") for each in agent.get("env") or ()),
-    ]
-    is_named = any(_WORKER.search(name) for name in (name_of(owner), agent["name"]))
-    return "is a worker to which no Service sends requests" if is_named or "worker" in words else ""
-
-
-def volume_warnings(owner: Body, objects: Sequence[Body]) -> Iterator[str]:
-    """Warn about each claim in the input that all replicas would mount, although only one node or pod can."""
-    volumes = at(owner, "spec", "template", "spec", "volumes") or ()
-    mounted = {at(each, "persistentVolumeClaim", "claimName") for each in volumes}
-    for claim in objects:
-        if claim["kind"] == CLAIM and name_of(claim) in mounted and same_namespace(claim, owner):
-            modes = at(claim, "spec", "accessModes") or ()
-            if modes and all(each.startswith("ReadWriteOnce") for each in modes):
-                yield (
-                    f"All pods of {title(owner)} mount {title(claim)}, which is {modes[0]}. A second replica may not "
-                    "start, or may share files that are meant for one. Move that state out of the pod, or set "
-                    "tuning.replicas.max to 1."
-                )
-
-
 def _declaring(protocol: _Protocol, service: Body, port: Body, objects: Sequence[Body]) -> Iterator[Body]:
     names = {str(port.get("name")), str(port.get("port"))}
     stated = str(port.get("appProtocol") or "").rpartition("/")[2].lower()
@@ -101,7 +66,7 @@ def _declaring(protocol: _Protocol, service: Body, port: Body, objects: Sequence
     if is_stated or _has_annotation(protocol, service, names):
         yield service
     for each in objects:
-        routes = each["kind"] in KINDS and same_namespace(each, service) and _routes_to(each["spec"], service, names)
+        routes = each["kind"] in KINDS and routes_to(each, service, port)
         is_grpc = protocol is _HTTP2 and each["kind"] == "GRPCRoute"
         if routes and (is_grpc or _has_annotation(protocol, each, names | {name_of(service)})):
             yield each
@@ -120,15 +85,3 @@ def _has_annotation(protocol: _Protocol, body: Body, names: set[str]) -> bool:
         if any(map(says, protocols)) or (says(name) and listed & {*names, "true"}):
             return True
     return False
-
-
-def _routes_to(node: Any, service: Body, names: set[str]) -> bool:
-    """Return whether any backend reference below a node names the Service and one of its port's names."""
-    if isinstance(node, list):
-        return any(_routes_to(each, service, names) for each in node)
-    if not isinstance(node, dict):
-        return False
-    port = node.get("port")
-    ports = port.values() if isinstance(port, dict) else (port,)
-    is_it = node.get("name") == name_of(service) and any(str(each) in names for each in ports)
-    return is_it or _routes_to(list(node.values()), service, names)

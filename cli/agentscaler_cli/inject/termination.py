@@ -14,6 +14,7 @@ from agentscaler.sidecar.shutdown import (
     drain_facts,
     drain_limits,
 )
+from agentscaler_cli.workload.single_copy import rollout_outage
 
 
 def wait_is_outage(workload: Body) -> bool:
@@ -21,13 +22,11 @@ def wait_is_outage(workload: Body) -> bool:
 
     The operator corrects this in the gates' settings when the count or the strategy changes.
     """
-    if workload["kind"] != "StatefulSet":
-        return bool(at(workload, "spec", "strategy", "type") == "Recreate")
-    replicas = at(workload, "spec", "replicas")
     pod = at(workload, "spec", "template", "spec") or {}
-    if replicas is None and drain_limits(pod).grace_seconds:  # The injection of its gate has removed the count.
+    has_lost_count = workload["kind"] == "StatefulSet" and at(workload, "spec", "replicas") is None
+    if has_lost_count and drain_limits(pod).grace_seconds:  # The injection of its gate has removed the count.
         return drain_facts(pod).wait_is_outage
-    return replicas in (None, 0, 1)
+    return bool(rollout_outage(workload))
 
 
 def drain_warnings(owner: Body, pod: Body) -> Iterator[str]:

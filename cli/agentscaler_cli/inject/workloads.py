@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from agentscaler import __version__
-from agentscaler.api.agent import agent as default_agent
 from agentscaler.api.crd import KIND
 from agentscaler.api.gate import Gate
 from agentscaler.api.spec import AgentDeploymentSpec
@@ -22,7 +21,7 @@ from agentscaler.files.manifest_objects import (
     same_namespace,
     title,
 )
-from agentscaler.kube.manifests.owned_objects import SETTINGS_VOLUME, WORKERS_KEY, equip, settings_name
+from agentscaler.kube.manifests.owned_objects import WORKERS_KEY, equip, settings_name
 from agentscaler.kube.manifests.template_identity import drain_facts_of
 from agentscaler.kube.watch.store import AgentDeploymentRecord, project
 from agentscaler.policy.choices import workers_variable
@@ -37,11 +36,14 @@ from agentscaler.sidecar.shutdown import GRACE_FIELD, add_grace_period, drain_fa
 from agentscaler_cli.inject import affinity, suitability, termination
 from agentscaler_cli.inject.gate_patch import unfollowed
 from agentscaler_cli.inject.index import Index
-from agentscaler_cli.inject.port_name import UnnamedPort, settle_name
+from agentscaler_cli.inject.port_name import settle_name
 from agentscaler_cli.inject.replica_count import AUTOSCALERS, release_count
 from agentscaler_cli.inject.stream import InjectError, Stream
 from agentscaler_cli.inject.traffic import POLICY_KINDS, client_address_problem, route_to_gate
-from agentscaler_cli.workload.ports import served_port, services_of, tcp_ports
+from agentscaler_cli.workload.model import AUTOSCALER_ANNOTATION, targets
+from agentscaler_cli.workload.ports import UnnamedPort, served_port, services_of, tcp_ports
+from agentscaler_cli.workload.single_copy import CLAIM, shared_claim
+from agentscaler_cli.workload.traffic import agent_of, worker_sign
 
 DEFAULT_IMAGE: Final = f"agentscaler.dev/operator:{__version__}"
 
@@ -55,9 +57,9 @@ _KINDS: Final = (
     "DaemonSet",
     *POLICY_KINDS,
     *suitability.KINDS,
-    suitability.CLAIM,
+    CLAIM,
 )
-_NAMED: Final = (*WORKLOADS, "DaemonSet", "ConfigMap", suitability.CLAIM)
+_NAMED: Final = (*WORKLOADS, "DaemonSet", "ConfigMap", CLAIM)
 _NAMING: Final = (*AUTOSCALERS, KIND, *suitability.KINDS)
 
 
@@ -73,7 +75,12 @@ class Options:
     image: str | None = None
     """The gate's image, unless `spec.gate.image` is set."""
     grace_seconds: int | None = None
-    unnamed_port: UnnamedPort | None = None
+    unnamed_port: Mapping[str, UnnamedPort] = field(default_factory=dict)
+    """By the name of the workload. The entry for "" applies to all others."""
+
+    def port_step(self, workload: Body) -> UnnamedPort | None:
+        """Return the user's choice for a port without a name."""
+        return self.unnamed_port.get(name_of(workload), self.unnamed_port.get(""))
 
 
 def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
@@ -89,17 +96,22 @@ def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
     index = Index(objects, named=_NAMED, naming=_NAMING)
     routing = Index(affinity.routing_objects(stream), naming=affinity.NAMING_KINDS)
     warnings: list[str] = []
-    for name in options.names or _adopted_names(adopting.objects):
+    for name in options.names or _adopted_names(adopting.objects, index):
         workload = _find(name, options, index)
         try:
-            record = _record(workload, adopting.naming([workload]), options)
+            candidates = adopting.naming([workload])
+            record = _record(workload, candidates, options)
             owner = _template_owner(workload, index)
             near = index.near(owner)
             warnings += _inject(owner, record, near, options, wait_is_outage=termination.wait_is_outage(workload))
             autoscalers = [
                 each for each in index.naming([workload]) if each["kind"] in AUTOSCALERS and _refers_to(each, workload)
             ]
-            warnings += release_count(stream, workload, autoscalers, record)
+            has_autoscaler = any(
+                _refers_to(each, workload) and at(each, "metadata", "annotations", AUTOSCALER_ANNOTATION)
+                for each in candidates
+            )
+            warnings += release_count(stream, workload, autoscalers, record, has_autoscaler=has_autoscaler)
             warnings += affinity.mark_services(owner, near, routing.naming(services_of(owner, near)))
         except GateError as error:
             raise InjectError(f"{title(workload)}: {error}") from error
@@ -111,8 +123,16 @@ def inject(text: str, options: Options) -> tuple[Stream, list[str]]:
     return stream, list(dict.fromkeys(warnings))
 
 
-def _adopted_names(adopting: Sequence[Body]) -> list[str]:
-    names = [f"{_kind(ref)}/{ref.get('name')}" for each in adopting if (ref := _reference(each))]
+def _adopted_names(adopting: Sequence[Body], index: Index) -> list[str]:
+    """Return the workloads of the AgentDeployments. An export from the cluster can include those of other releases."""
+
+    def is_foreign(body: Body) -> bool:
+        named = index.called(str(_reference(body).get("name")))
+        return bool(at(body, "metadata", "uid")) and not any(targets(body, each) for each in named)
+
+    # If none fits, the search for the first one reports that.
+    wanted = [each for each in adopting if not is_foreign(each)] or adopting
+    names = [f"{_kind(ref)}/{ref.get('name')}" for each in wanted if (ref := _reference(each))]
     if not names:
         raise InjectError("no workload is selected: pass --deployment NAME, or an AgentDeployment with scaleTargetRef")
     return list(dict.fromkeys(names))
@@ -152,20 +172,15 @@ def _kind(reference: Body) -> str:
     return str(reference.get("kind") or DEFAULT_KIND)
 
 
-def _names(body: Body, workload: Body) -> bool:
-    reference = _reference(body)
-    return (_kind(reference), reference.get("name")) == (workload["kind"], name_of(workload))
-
-
 def _refers_to(body: Body, workload: Body) -> bool:
-    return _names(body, workload) and same_namespace(body, workload)
+    return targets(body, workload) and same_namespace(body, workload)
 
 
 def _record(workload: Body, adopting: Sequence[Body], options: Options) -> AgentDeploymentRecord:
     """Return the workload's AgentDeployment. Without one, assume `gate: {}` and the workload's name."""
     body = next((each for each in adopting if _refers_to(each, workload)), None)
     meant = options.agent_deployments if options.names else adopting
-    if body is None and (elsewhere := next((each for each in meant if _names(each, workload)), None)):
+    if body is None and (elsewhere := next((each for each in meant if targets(each, workload)), None)):
         raise InjectError(
             f"{title(elsewhere)} is in another namespace than {title(workload)}: render the manifests for its "
             f"namespace, such as with `helm template --namespace {namespace_of(elsewhere)}`, or correct its "
@@ -200,7 +215,9 @@ def _inject(
         yield f"{title(owner)} already has a gate, which keeps its options. To change them, start from the original."
         if record.spec_raw and (names := unfollowed(pod, record)):
             yield f"The gate of {title(owner)} does not follow {names}."
-        if advice := settle_name(owner, _agent(owner, record), args_of(pod).agent_port, objects, options.unnamed_port):
+        if advice := settle_name(
+            owner, _agent(owner, record), args_of(pod).agent_port, objects, options.port_step(owner)
+        ):
             yield advice
         else:
             yield from route_to_gate(owner, objects)
@@ -210,7 +227,8 @@ def _inject(
         if not had_gate:
             raise GateError(problem)
         yield f"{title(owner)}: {problem} Finally, add the gate again, starting from the original manifest."
-    yield from suitability.volume_warnings(owner, objects)
+    if (claim := shared_claim(owner, objects)) and at(dict(record.spec_raw), "tuning", "replicas", "max") != 1:
+        yield f"{claim.problem} Move that state out of the pod, or set tuning.replicas.max to 1."
     yield from termination.drain_warnings(owner, pod)
     if warning := termination.short_grace_warning(pod):
         yield f"{title(owner)}: {warning} The option --grace-seconds does that."
@@ -253,7 +271,7 @@ def _equip(
     if gate.inbound is not False:
         yield from _check_suitability(owner, agent, gate.port, objects, record)
     moves_port = gate.inbound is not False and gate.port_variable is None
-    if moves_port and (advice := settle_name(owner, agent, gate.port, objects, options.unnamed_port)):
+    if moves_port and (advice := settle_name(owner, agent, gate.port, objects, options.port_step(owner))):
         yield advice
         return
     image = gate.image or options.image or at(dict(record.status), "gate", "image")
@@ -310,7 +328,7 @@ def _check_suitability(
     port = port or next((each["containerPort"] for each in tcp_ports(agent)), None)
     if port is not None:
         yield from suitability.check_protocol(owner, agent, port, objects)
-    sign = suitability.worker_sign(owner, agent, port, objects)
+    sign = worker_sign(owner, agent, port, objects)
     if sign and not record.spec_raw:  # no AgentDeployment was given
         raise InjectError(
             f"container {agent['name']} of {title(owner)} {sign}: pass its AgentDeployment with --agent-deployment, "
@@ -324,15 +342,11 @@ def _check_suitability(
 
 
 def _agent(owner: Body, record: AgentDeploymentRecord) -> Body:
-    template = owner["spec"]["template"]
-    containers: dict[str, Body] = {each["name"]: each for each in template["spec"]["containers"]}
-    mounts = {name: {each["name"] for each in body.get("volumeMounts") or ()} for name, body in containers.items()}
-    reading = [name for name in containers if SETTINGS_VOLUME in mounts[name]]
-    annotations = at(template, "metadata", "annotations")
-    name = record.spec_raw.get("container") or default_agent(list(containers), annotations, reading)
-    if name not in containers:
-        raise InjectError(
-            f"{title(owner)} has no container {name}: set spec.container of AgentDeployment {record.name} to one of "
-            f"{', '.join(containers)}"
-        )
-    return containers[name]
+    stated = record.spec_raw.get("container")
+    if agent := agent_of(owner, stated):
+        return agent
+    names = ", ".join(each["name"] for each in owner["spec"]["template"]["spec"]["containers"])
+    raise InjectError(
+        f"{title(owner)} has no container {stated}: set spec.container of AgentDeployment {record.name} to one of "
+        f"{names}"
+    )

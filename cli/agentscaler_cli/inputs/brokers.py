@@ -9,7 +9,7 @@ from urllib.parse import quote
 from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.signals.survey import Survey
 from agentscaler_cli.adopt.draft import Body
-from agentscaler_cli.adopt.notes import Note
+from agentscaler_cli.terminal.notes import Note
 
 _CELERY_PRIORITIES: Final = ("\x06\x163", "\x06\x166", "\x06\x169")
 """With its default settings, Celery keeps these further lists for each queue."""

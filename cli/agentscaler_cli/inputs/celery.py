@@ -9,6 +9,7 @@ from urllib.parse import unquote
 
 from agentscaler_cli.inputs.subject import Subject, option
 
+_QUEUES: Final = "CELERY_WORKER_QUEUES"
 _URL: Final = re.compile(r"(?P<scheme>[a-z]+)://(?:.*@)?[^/?]*/?(?P<path>[^?]*).*", re.DOTALL)
 
 
@@ -45,13 +46,20 @@ def celery_worker(subject: Subject) -> CeleryWorker | None:
         is_worker = has_variables and bool(subject.worker_sign) and "worker" in roles
     if not is_worker:
         return None
-    queues = option(words, "-Q", "--queues") if has_command else subject.variables.get("CELERY_QUEUES", "")
-    is_hidden = "$" in queues  # The value is in a Secret, or a script computes it.
-    concurrency = option(words, "-c", "--concurrency")
+    variables = subject.variables
+    # Celery reads each option that the command lacks from a variable. CELERY_QUEUES is only a habit of entrypoints.
+    stated_queues = option(words, "-Q", "--queues") if has_command else variables.get("CELERY_QUEUES", "")
+    queues = stated_queues or variables.get(_QUEUES, "")
+    is_hidden = "$" in queues or (
+        not queues and _QUEUES in variables
+    )  # The value is in a Secret, or a script computes it.
+    concurrency = option(words, "-c", "--concurrency") or variables.get("CELERY_WORKER_CONCURRENCY", "")
     url = _URL.fullmatch(option(words, "-b", "--broker") or subject.variables.get("CELERY_BROKER_URL", ""))
     return CeleryWorker(
         queues=tuple(each.strip() for each in queues.split(",") if each.strip() and not is_hidden),
-        may_use_default=has_command and bool(option(words, "-A", "--app")) and not is_hidden,
+        may_use_default=has_command
+        and bool(option(words, "-A", "--app") or variables.get("CELERY_APP"))
+        and not is_hidden,
         concurrency=int(concurrency) if re.fullmatch("[1-9][0-9]{0,3}", concurrency) else None,
         scheme=url["scheme"] if url else "",
         path=unquote(url["path"]) if url and "$" not in url["path"] else "",

@@ -10,11 +10,10 @@ from agentscaler.frameworks import langgraph, temporal
 from agentscaler.frameworks.registry import PRESETS
 from agentscaler.frameworks.signature import likely_framework, metric_names
 from agentscaler.policy.choices import DEFAULT_FRAMEWORK
-from agentscaler_cli.adopt.notes import Note
-from agentscaler_cli.inject.suitability import volume_warnings
 from agentscaler_cli.inputs import gate, gauges, grace, queues, scraping
 from agentscaler_cli.inputs.advice import DEMAND, Advice, as_patch, found, with_pods
 from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.terminal.notes import Note
 
 _LANGGRAPH_VARIABLES: Final = Note(
     "The server exports the durations and errors of runs only with the first of these variables. The second makes it "
@@ -49,11 +48,10 @@ def choose(subject: Subject) -> Advice:
             or gauges.of_autoscaler(subject)
             or gate.for_requests(subject)
         )
-    warnings = (*map(Note, volume_warnings(subject.workload, subject.claims)), *grace.notes(subject))
-    advice = replace(advice, notes=(*advice.notes, *warnings))
+    advice = replace(advice, notes=(*advice.notes, *grace.notes(subject)))
     if DEMAND in advice.fields:  # A queue needs no metrics of the pods.
         return advice
-    unused_gauges = () if advice.carried else gauges.as_comments(subject)
+    unused_gauges = () if advice.carried else (*gauges.as_notes(subject), *gauges.candidates(subject))
     return replace(advice, notes=(*scraping.problems(subject), *advice.notes, *unused_gauges))
 
 

@@ -8,18 +8,13 @@ from __future__ import annotations
 import re
 from typing import Any, Final
 
+from agentscaler.signals.running_gauges import CUMULATIVE, suggests_running_work
 from agentscaler_cli.adopt.draft import PodMetric
-from agentscaler_cli.adopt.notes import Note
 from agentscaler_cli.inputs.advice import Advice, as_patch, found
 from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.terminal.notes import Note
 
-_RUNNING: Final = re.compile(r"(^|_)(in_?flight|in_?progress|active|running|open|busy|concurrent|ongoing)($|_)")
-_NOT_RUNNING: Final = re.compile(
-    r"wait|pending|queue|backlog|idle|inactive|ratio|percent|utili[sz]ation|seconds|bytes|(^|_)(lag|limit|max|fds)($|_)"
-)
-"""In a name or a label value, it overrules a word that suggests running work."""
 _JOBS: Final = re.compile(r"(^|_)(jobs?|tasks?|activity|activities)($|_)")
-_CUMULATIVE: Final = ("_total", "_sum", "_bucket")
 
 
 def of_autoscaler(subject: Subject, *, only_jobs: bool = False) -> Advice | None:
@@ -38,7 +33,7 @@ def of_autoscaler(subject: Subject, *, only_jobs: bool = False) -> Advice | None
     return Advice((seen,), _fields(metric), carried=metric.origin)
 
 
-def as_comments(subject: Subject) -> tuple[Note, ...]:
+def as_notes(subject: Subject) -> tuple[Note, ...]:
     """Return the fields for each gauge of the autoscaler that has not become the input."""
     return tuple(
         Note(
@@ -53,13 +48,23 @@ def as_comments(subject: Subject) -> tuple[Note, ...]:
 
 def _exported(subject: Subject) -> list[PodMetric]:
     names = subject.survey.names or ()
-    return [each for each in subject.draft.pod_metrics if each.name in names and not each.name.endswith(_CUMULATIVE)]
+    return [each for each in subject.draft.pod_metrics if each.name in names and not each.name.endswith(CUMULATIVE)]
+
+
+def candidates(subject: Subject) -> tuple[Note, ...]:
+    """Return the pods' gauges that may count running work, with their values. Only the user knows if one does."""
+    values = subject.survey.running_gauges
+    if not values:
+        return ()
+    text = (
+        "These gauges of the pods may count running work. Each value is the sum over all pods. If one counts every "
+        "open run, including streams, name it in spec.signals.overrides.inFlight, with kind: Gauge."
+    )
+    return (Note(text, "\n".join(f"{name} {value:g}" for name, value in values)),)
 
 
 def _counts_running_work(metric: PodMetric, subject: Subject) -> bool:
-    is_part_of_histogram = f"{metric.name.removesuffix('_count')}_sum" in (subject.survey.names or ())
-    words = "_".join([metric.name, *metric.matchers.values()]).lower()
-    return not is_part_of_histogram and bool(_RUNNING.search(words)) and not _NOT_RUNNING.search(words)
+    return suggests_running_work(metric.name, subject.survey.names or (), metric.matchers.values())
 
 
 def _fields(metric: PodMetric) -> dict[str, Any]:

@@ -8,8 +8,8 @@ from agentscaler.api.grace import MAX_GRACE_SECONDS, RUN_MARGIN, period_for_meas
 from agentscaler.files.manifest_objects import at
 from agentscaler.kube.read.live_state_parser import grace_seconds
 from agentscaler.signals.run_length import RunLength
-from agentscaler_cli.adopt.notes import Note
 from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.terminal.notes import Note
 
 
 def comparison(longest: RunLength, present_seconds: float) -> str:

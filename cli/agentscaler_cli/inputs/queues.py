@@ -11,13 +11,13 @@ from typing import Final
 
 from agentscaler.frameworks import n8n
 from agentscaler_cli.adopt.draft import Body
-from agentscaler_cli.adopt.notes import Note
 from agentscaler_cli.adopt.queues import bullmq_demand, external_demand, rq_demand
-from agentscaler_cli.inputs.advice import DEMAND, Advice, as_patch, found
+from agentscaler_cli.inputs.advice import DEMAND, Advice, as_patch, found, no_input
 from agentscaler_cli.inputs.brokers import missing_export
 from agentscaler_cli.inputs.celery import CeleryWorker, celery_worker
 from agentscaler_cli.inputs.rq import RqWorker, rq_worker
 from agentscaler_cli.inputs.subject import Subject, option
+from agentscaler_cli.terminal.notes import Note
 
 _DEFAULT_QUEUE: Final = "celery"
 _N8N_LIMIT: Final = "N8N_CONCURRENCY_PRODUCTION_LIMIT"
@@ -93,14 +93,14 @@ def of_worker(subject: Subject) -> Advice | None:
 
 def without_queue(subject: Subject) -> Advice:
     """Say what a worker needs whose queue is unknown."""
-    problem = f"none. The container {subject.worker_sign}, so it seems to take jobs from a queue."
+    problem = f"The container {subject.worker_sign}, so it seems to take jobs from a queue."
     exported = _exported_queues(subject)
     if not exported:
         remedy = "Export its broker's metrics, and set tuning.replicas.externalDemand."
-        return Advice((found(f"{problem} {remedy} See docs/how-to/scale-on-a-queue.md."),))
+        return Advice((no_input(f"{problem} {remedy} See docs/how-to/scale-on-a-queue.md."),))
     names = sorted(exported)[:_MAX_LISTED]
     remedy = f"The namespace exports {', '.join(names)}. Name the worker's own queue like this. {_ONE_JOB}"
-    return Advice((found(f"{problem} {remedy}", as_patch({DEMAND: exported[names[0]]})),))
+    return Advice((no_input(f"{problem} {remedy}", as_patch({DEMAND: exported[names[0]]})),))
 
 
 def _advice(subject: Subject, demand: Body, seen: str, *checks: Note) -> Advice:
@@ -166,11 +166,11 @@ def _celery(subject: Subject, worker: CeleryWorker) -> Advice | None:
     else:
         return None
     if not (worker.queues or worker.may_use_default):  # A wrong queue looks empty, so the pods would leave.
-        problem = "none. The container runs a Celery worker, but does not show its queue."
+        problem = "The container runs a Celery worker, but does not show its queue."
         remedy = f"Add these fields, with that queue in place of {queue}, here and in the exporter's settings."
         advice = _celery_advice(subject, worker, demand, "", *checks)
         _, *notes = advice.notes
-        return Advice((found(f"{problem} {remedy}", as_patch(advice.fields)), *notes, *advice.scale_in))
+        return Advice((no_input(f"{problem} {remedy}", as_patch(advice.fields)), *notes, *advice.scale_in))
     seen = f"the queue {queue}, because the container runs a Celery worker."
     if not worker.queues:
         seen += " It names no queue, so this is Celery's default. Change parameters.queue if the app uses another."

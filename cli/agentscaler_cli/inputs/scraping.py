@@ -6,8 +6,8 @@ from typing import Final
 
 from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of, title
 from agentscaler.files.yaml_files import dumped
-from agentscaler_cli.adopt.notes import Note
 from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.terminal.notes import Note
 from agentscaler_cli.workload.ports import is_for_metrics, pod_ports
 
 _USUAL_LABELS: Final = {"release": "kube-prometheus-stack"}
@@ -43,7 +43,7 @@ def _endpoint(subject: Subject) -> Body | None:
 
     def rank(port: Body) -> tuple[bool, ...]:
         number = port["containerPort"]
-        return str(number) == annotations.get("prometheus.io/port"), is_for_metrics(port), number == subject.port
+        return str(number) == annotations.get("prometheus.io/port"), is_for_metrics(port), number == subject.live.port
 
     port = max(pod_ports(subject.workload), key=rank, default=None)
     if port is None:

@@ -9,12 +9,10 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
 
-from agentscaler.api.agent import agent as default_agent
-from agentscaler.files.manifest_objects import Body, at
+from agentscaler.files.manifest_objects import Body
 from agentscaler.signals.survey import Survey
 from agentscaler_cli.adopt.draft import Draft
-from agentscaler_cli.inject.suitability import worker_sign
-from agentscaler_cli.workload.ports import served_port
+from agentscaler_cli.workload.model import Workload
 
 _REFERENCE: Final = re.compile(r"\$[({]?(\w+)[)}]?")
 
@@ -25,33 +23,27 @@ class Subject:
 
     draft: Draft
     """The conversion of the autoscaler."""
-    workload: Body
+    live: Workload
     survey: Survey
-    services: Sequence[Body] = ()
-    """Those of the namespace."""
     inherited_variables: Mapping[str, str] = field(default_factory=dict)
     """The agent's environment variables from ConfigMaps."""
     monitor_labels: Mapping[str, str] | None = None
     """The labels that the cluster's Prometheus requires of a PodMonitor. None if they are unknown."""
-    claims: Sequence[Body] = ()
-    """The PersistentVolumeClaims that all pods mount."""
-    siblings: Mapping[str, Body] = field(default_factory=dict)
-    """The other adopted workloads of its Helm release, by the name of their AgentDeployment."""
 
-    @cached_property
+    @property
+    def workload(self) -> Body:
+        """The workload's own object."""
+        return self.live.body
+
+    @property
     def agent(self) -> Body:
         """The agent's container."""
-        return agent_of(self.workload)
+        return self.live.agent
 
-    @cached_property
-    def port(self) -> int | None:
-        """The agent's port to which a Service sends requests."""
-        return served_port(self.workload, self.agent, self.services)
-
-    @cached_property
+    @property
     def worker_sign(self) -> str:
         """Why the agent looks like a queue worker, or ""."""
-        return worker_sign(self.workload, self.agent, self.port, self.services) if self.agent else ""
+        return self.live.worker_sign
 
     @cached_property
     def variables(self) -> Mapping[str, str]:
@@ -69,13 +61,6 @@ class Subject:
     def expanded_words(self) -> Sequence[str]:
         """Those words with the values of the variables that they name. A reference to an unknown value stays."""
         return [_REFERENCE.sub(lambda found: self.variables.get(found[1]) or found[0], each) for each in self.words]
-
-
-def agent_of(workload: Body) -> Body:
-    """Return the agent's container, or an empty mapping if the workload has no pod template."""
-    template = at(workload, "spec", "template")
-    containers: dict[str, Body] = {each["name"]: each for each in at(template, "spec", "containers") or ()}
-    return containers.get(default_agent(list(containers), at(template, "metadata", "annotations")), {})
 
 
 def option(words: Sequence[str], short: str, long: str) -> str:

@@ -3,9 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any
+from enum import StrEnum
+from typing import Any, Final
 
 from agentscaler.files.manifest_objects import Body, at, same_namespace, selects
+
+PORT_NAME: Final = "gate"
+"""The name that `inject` gives to a port without one."""
+
+
+class UnnamedPort(StrEnum):
+    """What `inject` does if a Service targets the agent's port by number, and that port has no name."""
+
+    NAME = "name"
+    """Name the port, and leave the traffic as it is."""
+    ROUTE = "route"
+    """Name the port, and make the Service target that name."""
 
 
 def served_port(workload: Body, agent: Body, objects: Sequence[Body]) -> int | None:
@@ -27,6 +40,16 @@ def service_ports(workload: Body, agent: Body, port: int, objects: Sequence[Body
     return [
         (service, each) for service in services for each in tcp_ports(service["spec"]) if target_of(each) in targets
     ]
+
+
+def unnamed_services(workload: Body, agent: Body, port: int | None, objects: Sequence[Body]) -> list[Body]:
+    """Return the Services that target a port of the agent by number, if that port has no name."""
+    return [] if port in names_of(agent) else numeric_services(workload, port, objects)
+
+
+def numeric_services(workload: Body, port: int | None, objects: Sequence[Body]) -> list[Body]:
+    """Return the Services that target a port by number."""
+    return [each for each in services_of(workload, objects) if port in map(target_of, tcp_ports(each["spec"]))]
 
 
 def is_for_metrics(port: Body) -> bool:

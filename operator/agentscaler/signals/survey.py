@@ -25,6 +25,7 @@ from agentscaler.signals.query.promql import POD_SUFFIX, SIGNAL, Dialect, one_of
 from agentscaler.signals.query.request import SignalRequest, listed_pods, metric_of
 from agentscaler.signals.query.scrapes import UP
 from agentscaler.signals.run_length import RunLength, longest_run
+from agentscaler.signals.running_gauges import running_gauges
 
 _REDIS: Final = ("redis_key_size", "redis_keys_count")
 _RABBITMQ: Final = ("rabbitmq_queue_messages_ready", "rabbitmq_detailed_queue_messages_ready")
@@ -63,6 +64,8 @@ class Survey:
     """The vhost and the queue."""
     has_n8n_queue: bool = False
     longest_run: RunLength | None = None
+    running_gauges: tuple[tuple[str, float], ...] = ()
+    """The metrics that may count running work, with their values. There are none if the input has such a gauge."""
 
 
 async def survey(endpoint: Endpoint, request: SignalRequest, at: float) -> Survey:
@@ -90,6 +93,8 @@ async def survey(endpoint: Endpoint, request: SignalRequest, at: float) -> Surve
         warnings = tuple(text for _, text in best.warnings)
         exporter = RecognizedExporter(best.exporter.name, best.has_runs, best.is_fallback, warnings)
     durations = _durations(inventory, best, names or frozenset())
+    framework = likely_framework(DEFAULT_FRAMEWORK, names or frozenset())
+    has_gauge = has_contract(inventory) or framework or (best is not None and "inFlight" in best.inputs)
     return Survey(
         scraped_pods=_count(rows["scraped"]),
         answering_pods=_count(rows["answering"]),
@@ -100,6 +105,7 @@ async def survey(endpoint: Endpoint, request: SignalRequest, at: float) -> Surve
         rabbitmq_queues=frozenset((x.get("vhost", ""), x["queue"]) for x, _ in rows["rabbitmq"] if "queue" in x),
         has_n8n_queue=bool(rows["n8n"]),
         longest_run=await longest_run(endpoint, request, durations, at) if durations is not None else None,
+        running_gauges=() if has_gauge else await running_gauges(endpoint, request, names or (), at),
     )
 
 

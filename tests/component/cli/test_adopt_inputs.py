@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import textwrap
 from collections.abc import AsyncIterator
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -102,12 +104,11 @@ async def test_status_and_explain_show_the_block_that_adopt_writes(stage: Adopti
 
         for name in names:
             adopted = await adopt(stage, name)
-            notes = adopted.stderr.partition("Warning: ")[0]
-            assert "Input: " in notes
+            seen = " ".join(adopted.stderr[adopted.stderr.index("Input: ") :].partition("\n\n")[0].split())
             status = await shown("status", name)
             explanation = await shown("explain", name)
-            assert notes in status
-            assert explanation.endswith(status[status.index(notes) :])
+            assert seen in " ".join(status.split())
+            assert explanation.endswith(status[status.index("Input: ") :])
             patch = yaml.safe_load(textwrap.dedent(status.partition(PASTE)[2].partition("\n")[2]))
             stage.merge(AGENT_DEPLOYMENTS.path(stage.namespace, name), patch)
             assert yaml.safe_load(adopted.stdout)["spec"].items() <= stage.object(name)["spec"].items()
@@ -126,15 +127,36 @@ async def test_status_and_explain_show_the_block_that_adopt_writes(stage: Adopti
     assert stage.metrics("voice")["inputs"]["inFlight"]["metric"] == "voice_active_calls"
 
 
-async def test_command_for_the_gate_names_the_adopted_workloads_of_the_same_release(stage: AdoptionStage) -> None:
-    releases = {"dify-api": "dify", "openhands": "dify", "tutor": "other"}
-    await serve(stage, *(BY_NAME[name] for name in releases))
-    for name, release in releases.items():
-        annotation = f"meta.helm.sh/release-name={release}"
-        stage.cluster.kubectl("annotate", "deployment", name, annotation, f"--namespace={stage.namespace}")
-        stage.apply(f"{name}-agd", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": name})
-    printed = (await adopt(stage, "dify-api")).stdout
-    assert f"kubectl get agd openhands-agd --namespace {stage.namespace} -o yaml" in printed
+async def test_selector_adopts_what_can_be_scaled_and_names_the_rest(stage: AdoptionStage) -> None:
+    database = {"ports": [{"name": "sql", "containerPort": 5432}]}
+    names = ("onyx-api", "dify-api", "dify-worker", "librechat", "litellm")
+    await serve(stage, *(BY_NAME[name] for name in names), replace(BY_NAME["dify-api"], name="db", container=database))
+    kubectl = partial(stage.cluster.kubectl, f"--namespace={stage.namespace}")
+    kubectl("label", "deployment", *names[:-1], "db", f"team={stage.namespace}", "app.kubernetes.io/instance=shop")
+    stage.apply("chat", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "librechat"})
+    # The operator's own settings name the server.
+    settings = {"prometheus": {"main": {"url": stage.prometheus.url, "bearerTokenFile": "/missing"}}}
+    kubectl("create", "configmap", "operator", f"--from-literal=operator.yaml={yaml.safe_dump(settings)}")
+    options = ("-A", "-l", f"team={stage.namespace}", f"--operator-service={stage.namespace}/operator:8080")
+    result = await asyncio.to_thread(invoke, stage.cluster, "adopt", *options)
+    assert "Its namespace is that of the operator" in result.stderr
+
+    result = await asyncio.to_thread(
+        invoke, stage.cluster, "adopt", *options[:-1], f"--prometheus={stage.prometheus.url}"
+    )
+    assert result.exit_code == 0, result.stderr
+    kubectl("apply", "--filename=-", input=result.stdout)
+    assert kubectl("get", "agd", "-l", "team", "-o=name").stdout.split() == [
+        f"agentdeployment.agentscaler.dev/{name}" for name in ("dify-api", "onyx-api")
+    ]
+    assert "instance" not in result.stdout
+    assert re.findall(r"Left out: Deployment \S+/(\S+)\.", result.stderr) == ["db", "dify-worker", "librechat"]
+
+    result = await asyncio.to_thread(
+        invoke, stage.cluster, "adopt", "gone", "deploy/litellm", "-n", stage.namespace, options[-1]
+    )
+    assert (result.exit_code, "named gone" in result.stderr) == (1, True)
+    assert "exporter, litellm" in " ".join(result.stdout.replace("#", "").split())
 
 
 async def test_settings_file_names_the_server_and_a_failing_one_prints_no_manifest(
@@ -149,7 +171,7 @@ async def test_settings_file_names_the_server_and_a_failing_one_prints_no_manife
     found = await asyncio.to_thread(invoke, stage.cluster, "adopt", wanted, f"--config={settings}")
     demand = yaml.safe_load(found.stdout)["spec"]["tuning"]["replicas"]["externalDemand"]
     assert demand["parameters"] == {"queue": "runs", "db": "3"}
-    assert "--check-single-keys" not in found.stdout
+    assert "--check-single-keys" not in found.output
     down = f"--prometheus=http://127.0.0.1:{free_port()}"
     failed = await asyncio.to_thread(invoke, stage.cluster, "adopt", wanted, down)
     assert (failed.exit_code, failed.stdout) == (1, "")
@@ -159,7 +181,7 @@ async def test_settings_file_names_the_server_and_a_failing_one_prints_no_manife
 async def test_adopt_recommends_a_grace_period_only_if_the_runs_call_for_one(stage: AdoptionStage) -> None:
     await serve(stage, BY_NAME["onyx-api"])
     path = f"/apis/apps/v1/namespaces/{stage.namespace}/deployments/onyx-api"
-    assert "terminationGracePeriodSeconds" not in (await adopt(stage, "onyx-api")).stdout
+    assert "terminationGracePeriodSeconds" not in (await adopt(stage, "onyx-api")).output
     stage.merge(path, {"spec": {"template": {"spec": {"terminationGracePeriodSeconds": 1}}}})
     await stage.wait_for_cluster()
     stage.scrape(4)

@@ -7,11 +7,12 @@ from typing import Any
 import pytest
 from typer.testing import CliRunner
 
-from agentscaler.files.yaml_files import documents
+from agentscaler.files.yaml_files import documents, dumped
 from agentscaler.kube.client.paths import DEPLOYMENTS
 from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
 from harness.user_chart import NAME, Release
+from tests.support.adopt.manifests import hpa
 from tests.support.chart.helm import LATEST_UNLESS_FULL
 from tests.support.inject.manifests import CHART, DEPLOYMENT, SERVICE, agent_deployment
 
@@ -154,3 +155,46 @@ def test_kustomize_component_fails_instead_of_overwriting_a_change_of_the_chart(
     component = agentscaler("inject", "--output=kustomize", text=SERVICE + DEPLOYMENT)
     built = kustomized(cluster, tmp_path, SERVICE + changed, component)
     assert (built.returncode != 0, "testing value" in built.stderr) == (fails, fails), built.stderr
+
+
+OVERLAYS = {
+    "namespace": "namespace: agents",
+    "prefix": "namePrefix: prod-",
+    "replicas": "replicas: [{name: web, count: 5}]",
+    "patch": "patches: [{patch: '{apiVersion: apps/v1, kind: Deployment, metadata: {name: web}, "
+    "spec: {template: {spec: {volumes: [{name: data, emptyDir: {}}]}}}}'}]",
+}
+HPA = dumped(hpa())
+
+
+def generated(cluster: ControlPlane, directory: Path, overlay: str, form: str) -> tuple[str, str]:
+    """Return the output of `inject` for an overlay as manifests, and in another form."""
+    (directory / "base.yaml").write_text(f"{CHART}---\n{HPA}", encoding="utf-8")
+    (directory / "kustomization.yaml").write_text(f"resources: [base.yaml]\n{overlay}\n")
+    built = cluster.kubectl("kustomize", str(directory)).stdout
+    name = by_kind(built)["Deployment"]["metadata"]["name"]
+    (directory / "agd.yaml").write_text(agent_deployment("gate: {}").replace("name: web", f"name: {name}"))
+    inject = ["inject", f"--agent-deployment={directory}/agd.yaml"]
+    manifests, other = (CliRunner().invoke(app, [*inject, "-o", each], input=built) for each in ("manifests", form))
+    return manifests.stdout, other.stdout
+
+
+@pytest.mark.parametrize("overlay", OVERLAYS.values(), ids=OVERLAYS)
+def test_transformers_apply_after_the_edits_of_an_overlay(cluster: ControlPlane, tmp_path: Path, overlay: str) -> None:
+    expected, transformers = generated(cluster, tmp_path, overlay, "transformers")
+    (tmp_path / "gate.yaml").write_text(transformers)
+    (tmp_path / "kustomization.yaml").write_text(f"resources: [base.yaml]\n{overlay}\ntransformers: [gate.yaml]\n")
+    built = by_kind(cluster.kubectl("kustomize", str(tmp_path)).stdout)
+    assert built == by_kind(expected)
+    assert ("HorizontalPodAutoscaler" in built, "replicas" in built["Deployment"]["spec"]) == (False, False)
+
+    (tmp_path / "base.yaml").write_text(f"{CHART}---\n{HPA.replace('web-hpa', 'renamed')}", encoding="utf-8")
+    assert "nothing selected" in cluster.kubectl("kustomize", str(tmp_path), check=False).stderr
+
+
+def test_component_that_would_do_nothing_fails_the_build(cluster: ControlPlane, tmp_path: Path) -> None:
+    _, component = generated(cluster, tmp_path, OVERLAYS["namespace"], "kustomize")
+    (tmp_path / "gate").mkdir()
+    (tmp_path / "gate/kustomization.yaml").write_text(component)
+    (tmp_path / "kustomization.yaml").write_text("resources: [base.yaml]\nnamespace: agents\ncomponents: [gate]\n")
+    assert "nothing selected" in cluster.kubectl("kustomize", str(tmp_path), check=False).stderr

@@ -3,94 +3,21 @@
 The chart is the one that `helm create` writes. Helm, kustomize, the API server and the HPA controller are real.
 """
 
-from collections.abc import Iterator
-from contextlib import contextmanager
+import json
 from pathlib import Path
-from typing import Any
 
 import pytest
 from typer.testing import CliRunner
 
-from agentscaler.kube.client.paths import DEPLOYMENTS, HORIZONTAL_POD_AUTOSCALERS
+from agentscaler.api.crd import API_VERSION
 from agentscaler.sidecar.running import sidecar_of
 from agentscaler_cli.commands import app
 from harness.cluster import ControlPlane
-from harness.kind.timeline import Timeline
-from harness.process import wait_until
 from harness.prometheus import Prometheus
 from harness.user_chart import NAME, Release
+from tests.support.adopt.helm_service import ONLY_WITHOUT_AUTOSCALING, PODS, Service, chart_with_an_hpa
+from tests.support.adopt.live_objects import agent_deployment
 from tests.support.chart.helm import LATEST_UNLESS_FULL, VERSIONS
-
-PODS = 4
-WAIT_SECONDS = 120
-ONLY_WITHOUT_AUTOSCALING = "{{- if not .Values.autoscaling.enabled }}"
-
-
-class Service:
-    """A workload with an HPA, and the file of its AgentDeployment."""
-
-    def __init__(self, cluster: ControlPlane, namespace: str, directory: Path) -> None:
-        self.cluster = cluster
-        self.namespace = namespace
-        self.file = directory / "agentdeployment.yaml"
-
-    def agentscaler(self, *args: str) -> str:
-        where = (f"--namespace={self.namespace}", f"--kubeconfig={self.cluster.kubeconfig}")
-        result = CliRunner().invoke(app, [*args, *where])
-        assert result.exit_code == 0, result.stderr
-        return result.stdout
-
-    def kubectl(self, *args: str, text: str | None = None) -> str:
-        return self.cluster.kubectl(f"--namespace={self.namespace}", *args, input=text).stdout
-
-    def adopt(self) -> None:
-        """Scale beyond the HPA's minimum, and save the output of `adopt`. Without metrics, the HPA keeps the count."""
-        self.kubectl("scale", f"deployment/{NAME}", f"--replicas={PODS}")
-        self.file.write_text(self.agentscaler("adopt", NAME))
-
-    def hand_over(self) -> str:
-        return self.agentscaler("handover", f"--deployment={NAME}")
-
-    def change_mode(self, old: str, new: str) -> None:
-        text = self.file.read_text()
-        assert f"replicas:\n      mode: {old}" in text
-        self.file.write_text(text.replace(f"replicas:\n      mode: {old}", f"replicas:\n      mode: {new}"))
-
-    def has_hpa(self) -> bool:
-        return self.cluster.request("GET", HORIZONTAL_POD_AUTOSCALERS.path(self.namespace, NAME)).ok
-
-    def deployment(self) -> dict[str, Any]:
-        return self.cluster.get(DEPLOYMENTS.path(self.namespace, NAME))
-
-    def pods(self) -> set[str]:
-        """Wait for the end of the rollout, and return the pods that are not terminating."""
-
-        def is_rolled_out() -> bool:
-            live = self.deployment()
-            counts = {live["status"].get(name) for name in ("replicas", "updatedReplicas", "availableReplicas")}
-            is_observed = live["status"].get("observedGeneration") == live["metadata"]["generation"]
-            return is_observed and counts == {live["spec"]["replicas"]}
-
-        wait_until(is_rolled_out, WAIT_SECONDS, "the rollout")
-        pods = self.cluster.get(f"/api/v1/namespaces/{self.namespace}/pods")["items"]
-        return {each["metadata"]["uid"] for each in pods if "deletionTimestamp" not in each["metadata"]}
-
-    @contextmanager
-    def keeps_count(self) -> Iterator[None]:
-        """Watch the Deployment, and fail if its count differs from PODS at any time."""
-        with Timeline(self.cluster, self.namespace, NAME) as timeline:
-            wait_until(lambda: timeline.sizes, WAIT_SECONDS, "the start of the watch")
-            yield
-            generation = self.deployment()["metadata"]["generation"]
-            wait_until(lambda: timeline.sizes[-1].generation >= generation, WAIT_SECONDS, "the last change")
-        assert {each.replicas for each in timeline.sizes} == {PODS}
-
-    @contextmanager
-    def keeps_pods(self) -> Iterator[None]:
-        before = self.pods()
-        with self.keeps_count():
-            yield
-        assert self.pods() == before
 
 
 @pytest.fixture
@@ -98,21 +25,14 @@ def service(cluster: ControlPlane, namespace: str, tmp_path: Path) -> Service:
     return Service(cluster, namespace, tmp_path)
 
 
-def chart_with_an_hpa(version: str, service: Service) -> Release:
-    release = Release(version, service.file.parent, service.cluster.kubeconfig, service.namespace)
-    release.values = {"autoscaling": {"enabled": True, "minReplicas": 2}}
-    return release
-
-
 @pytest.mark.parametrize("version", LATEST_UNLESS_FULL)
 def test_switch_release_and_way_back_keep_the_count(service: Service, version: str) -> None:
     release = chart_with_an_hpa(version, service)
     release.deploy()
     service.adopt()
-    assert f"Helm release {NAME} manages HorizontalPodAutoscaler" in service.file.read_text()
 
     with service.keeps_pods():
-        assert "can still reset the count" in service.hand_over()
+        assert "No autoscaler was disabled" in service.hand_over()
         service.change_mode("Recommend", "Auto")
         release.deploy_for(service.file)
     assert not service.has_hpa()
@@ -229,16 +149,58 @@ async def test_operator_reports_the_hpa_that_a_release_brings_back(service: Serv
     assert f"HorizontalPodAutoscaler {service.namespace}/{NAME}" in stage.condition("Conflict", NAME)["message"]
 
 
-def test_printed_command_adds_the_gate_to_a_release_and_keeps_the_count(
+def printed_command(service: Service, name: str = NAME) -> str:
+    status = service.agentscaler("status", name)
+    (command,) = (line.removeprefix("  $ ") for line in status.splitlines() if line.startswith("  $ "))
+    return command
+
+
+def test_count_survives_a_dry_run_with_a_gate_the_switch_and_the_way_back(
     service: Service, prometheus: Prometheus
 ) -> None:
-    release = Release("helm", service.file.parent, service.cluster.kubeconfig, service.namespace)
-    release.values = {"replicaCount": PODS}
+    """The chart's count is 1, and its owner has scaled the service by hand."""
+    release = Release("helm3", service.file.parent, service.cluster.kubeconfig, service.namespace)
     release.deploy()
-    printed = service.agentscaler("adopt", NAME, f"--prometheus={prometheus.url}")
-    (service.file.parent / f"{NAME}-agd.yaml").write_text(printed)
-    (command,) = (line.removeprefix("#   $ ") for line in printed.splitlines() if line.startswith("#   $ "))
+    service.adopt(f"--prometheus={prometheus.url}")
     with service.keeps_count():
-        service.kubectl("apply", "--filename=-", text=printed)
-        release.shell(command.replace("CHART", str(release.chart)))
+        service.kubectl("apply", f"--filename={service.file}")
+        assert f"First set the count to {PODS}" in " ".join(service.agentscaler("status", NAME).split())
+        release.values = {"replicaCount": PODS}
+        release.deploy()
+        release.shell(printed_command(service).replace("CHART", str(release.chart)))
     assert sidecar_of(service.deployment()["spec"]["template"]["spec"])
+
+    with service.keeps_pods():
+        assert f"replicas: {PODS}" in release.helm("get", "manifest", NAME), "a restore would start only one pod"
+        service.change_mode("Recommend", "Auto")
+        service.kubectl("apply", f"--filename={service.file}")
+        release.shell(printed_command(service).replace("CHART", str(release.chart)))
+        assert "Next:" not in service.agentscaler("status", NAME)
+        release.deploy_for(service.file, "--set=replicaCount=1")
+
+        assert f"first set that to {PODS}" in service.hand_over("--undo")
+        service.change_mode("Auto", "Recommend")
+        release.deploy_for(service.file)
+
+
+def test_an_earlier_command_keeps_the_gate_of_another_workload_of_the_release(service: Service) -> None:
+    release = Release("helm", service.file.parent, service.cluster.kubeconfig, service.namespace)
+    release.deploy()
+    templates = release.chart / "templates"
+    other = (templates / "deployment.yaml").read_text().replace(f'{{{{ include "{NAME}.fullname" . }}}}', "other")
+    (templates / "other.yaml").write_text(other)
+    release.deploy()
+
+    def adopt(name: str) -> str:
+        adopting = agent_deployment(name, "Recommend", gate={}) | {"apiVersion": API_VERSION}
+        adopting["metadata"]["namespace"] = service.namespace
+        service.cluster.apply(adopting)
+        return printed_command(service, name).replace("CHART", str(release.chart))
+
+    commands = [adopt(NAME), adopt("other")]
+    adopt_elsewhere = agent_deployment("of-another-release", "Auto") | {"apiVersion": API_VERSION}
+    service.kubectl("apply", "--filename=-", text=json.dumps(adopt_elsewhere).replace("shop", service.namespace))
+    for command in reversed(commands):
+        release.shell(command)
+        deployments = json.loads(service.kubectl("get", "deployments", "--output=json"))["items"]
+        assert [bool(sidecar_of(each["spec"]["template"]["spec"])) for each in deployments] == [True, True]

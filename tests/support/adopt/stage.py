@@ -19,7 +19,7 @@ from agentscaler.files.yaml_files import documents, dumped
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, CONFIG_MAPS, HORIZONTAL_POD_AUTOSCALERS
 from agentscaler.sidecar.running import sidecar_of
 from agentscaler_cli.inject.workloads import Options, inject
-from agentscaler_cli.subcommands.adoption import find_input
+from agentscaler_cli.subcommands.adoption import adopt_live
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
@@ -66,7 +66,7 @@ class AdoptionStage(ScrapedStage):
             assert output.exit_code == 0, output.stderr
             adopting = documents(output.stdout)
             manifests += adopting
-            for flag in re.findall(r"--check-single-keys=([^'\s]+)", output.stdout):
+            for flag in re.findall(r"--check-single-keys=([^'\s]+)", output.stderr):
                 self.exported_keys.update(map(unquote, flag.split(",")))
             if "agentscaler inject --agent-deployment=" in output.stderr:
                 original = "---\n".join(map(dumped, shape.manifests()))
@@ -154,7 +154,7 @@ async def adoption_stage(
         monkeypatch.setattr(module, "PATIENCE_SECONDS", 120.0)
     with Prometheus(program=tools.OLDER["prometheus"]) as prometheus, scaled_objects_served(cluster):
         stage = AdoptionStage(cluster, namespace, prometheus)
-        monkeypatch.setattr(find_input, "time", SimpleNamespace(time=lambda: stage.now))
+        monkeypatch.setattr(adopt_live, "time", SimpleNamespace(time=lambda: stage.now))
         try:
             yield stage
         finally:

@@ -17,14 +17,14 @@ def test_tutorials_have_the_commands_after_which_the_scenario_checks_results() -
     first = pages.commands(pages.FIRST_TUTORIAL)
     gate = pages.commands(pages.GATE_TUTORIAL)
     assert first[0] == "make kind-up"
-    marks = [pages.PORT_FORWARD, pages.ADOPT, pages.HANDOVER, pages.FIRST_COMPARE, pages.STATUS]
+    marks = [pages.ADOPT, pages.FIRST_COMPARE, pages.STATUS]
     assert [each for each in first if each in marks] == marks
     assert {pages.HISTORY, pages.EXPLAIN} <= set(gate)
     assert gate[-1] == pages.KIND_DOWN
 
 
 def test_migration_has_the_commands_before_which_the_scenario_checks_results() -> None:
-    marks = [pages.PORT_FORWARD, pages.COMPARE, pages.HANDOVER, pages.NEW_VERSION, pages.WAY_BACK]
+    marks = [pages.ADOPT, pages.COMPARE, pages.SWITCH, pages.NEW_VERSION, pages.WAY_BACK]
     assert [each for each in pages.commands(pages.MIGRATION) if each in marks] == marks
 
 
@@ -59,5 +59,5 @@ def test_readme_installs_and_tests_the_chart_with_two_placeholders() -> None:
 
 
 def test_the_readme_adopts_and_compares_as_the_first_tutorial_does() -> None:
-    shown = [pages.PORT_FORWARD, pages.ADOPT, pages.FIRST_COMPARE.replace("1m", "7d")]
+    shown = [pages.ADOPT, pages.FIRST_COMPARE.replace("1m", "7d")]
     assert [each for each in pages.commands(pages.README) if each in shown] == shown

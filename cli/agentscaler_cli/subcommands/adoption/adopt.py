@@ -3,28 +3,47 @@
 from __future__ import annotations
 
 import sys
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
+from agentscaler.files.manifest_objects import WORKLOADS, Body, name_of, same_namespace, title
 from agentscaler.kube.client.errors import KubeError
 from agentscaler_cli.access.cluster import Cluster, cli_error
+from agentscaler_cli.access.selection import Selection
 from agentscaler_cli.adopt.convert import KINDS, convert
 from agentscaler_cli.adopt.draft import AdoptError, Draft
-from agentscaler_cli.adopt.notes import plain_lines, printable
+from agentscaler_cli.adopt.facts import add_workload_facts
 from agentscaler_cli.terminal.errors import CliError, fail
-from agentscaler_cli.terminal.history_options import ConfigFile
+from agentscaler_cli.terminal.history_options import ConfigFile, PrometheusUrl
 from agentscaler_cli.terminal.manifest import read_objects
-from agentscaler_cli.terminal.options import Kubeconfig, Namespace
+from agentscaler_cli.terminal.notes import Note, plain_lines, printable
+from agentscaler_cli.terminal.options import (
+    SERVICE,
+    AllNamespaces,
+    Context,
+    Kubeconfig,
+    Namespace,
+    OperatorService,
+    Output,
+    Selector,
+)
+from agentscaler_cli.workload.model import Workload, among, targets
+from agentscaler_cli.workload.single_copy import CLAIM
+
+_STATUS: Final = "Once the manifest is applied, `agentscaler status NAME` always prints the next step."
 
 
 def adopt(
     *,
-    name: Annotated[
-        str | None,
+    names: Annotated[
+        list[str] | None,
         typer.Argument(
-            metavar="[NAMESPACE/]NAME", help="Workload in the cluster, or its HPA or ScaledObject.", show_default=False
+            metavar="[NAME]...",
+            help="Workloads in the cluster, or their HPAs or ScaledObjects, each as NAME, KIND/NAME or NAMESPACE/NAME.",
+            show_default=False,
         ),
     ] = None,
     files: Annotated[
@@ -37,79 +56,110 @@ def adopt(
             "Can be repeated.",
         ),
     ] = None,
-    prometheus: Annotated[
-        str | None,
-        typer.Option(
-            metavar="URL", help="Prometheus server in which to find the input, such as http://localhost:9090."
-        ),
-    ] = None,
-    config: ConfigFile = None,
     namespace: Namespace = None,
+    all_namespaces: AllNamespaces = False,
+    selector: Selector = None,
+    port: Annotated[
+        int | None,
+        typer.Option(min=1, max=65535, help="Container port for the gate, if requests arrive on several."),
+    ] = None,
+    prometheus: PrometheusUrl = None,
+    config: ConfigFile = None,
+    output: Annotated[Output, typer.Option("--output", "-o", help="Format of the manifests.")] = Output.YAML,
+    operator_service: OperatorService = SERVICE,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
     """Print an AgentDeployment in mode Recommend for a workload, with the settings of its HPA or KEDA ScaledObject.
 
-    With --prometheus or --config, the command also finds the input on which the operator can scale. It takes the first
-    that fits: the queue of a KEDA trigger, a recognized exporter, a framework's preset, the queue of a worker, the
-    autoscaler's gauge of running work, or a gate that only measures. A comment says what the command has seen, and what
-    you still have to do.
+    The command also asks Prometheus for the input on which the operator can scale. It takes the first that fits: the
+    queue of a KEDA trigger, a recognized exporter, a framework's preset, the queue of a worker, the autoscaler's gauge
+    of running work, or a gate that only measures. With -f, it does that only if you pass --prometheus or --config.
 
-    The command carries over the bounds, behavior, fallback, cron triggers and a queue trigger. A Prometheus trigger on
-    a latency quantile or an error ratio becomes an objective. Comments list everything else, and the steps of the
-    switch. Those depend on whether Helm, a GitOps tool or a controller owns the autoscaler. The command changes nothing
-    in the cluster.
+    The command carries over the workload's labels, and the autoscaler's bounds, behavior, fallback, cron triggers and
+    queue trigger. A Prometheus trigger on a latency quantile or an error ratio becomes an objective. A comment names
+    each other setting. Warnings and the next step go to standard error. The command changes nothing in the cluster.
+
+    With -A or -l, it takes all matching workloads, and names those that it leaves out. If a workload fails, the others
+    are still printed, and the exit code is not 0.
     """
-    if bool(name) == bool(files):
-        fail(CliError("pass either NAMESPACE/NAME or -f FILE", exit_code=2))
-    finds_input = prometheus is not None or config is not None
-    not_recorded = ""
+    if bool(names or all_namespaces or selector is not None) == bool(files):
+        fail(CliError("pass either -f FILE, or names, -l LABELS or -A", exit_code=2))
+    if port is not None and len(names or ()) != 1:
+        fail(CliError("--port applies to one workload: pass its name", exit_code=2))
     try:
-        drafts = _from_files(files, namespace) if files else []
-        place, workload = _place_and_name(name, namespace) if name else ("", "")
-        if name or finds_input:
+        selection = Selection(names or (), namespace, all_namespaces, selector)
+        drafts, remarks = _from_files(files, namespace) if files else ([], [])
+        failures: list[CliError] = []
+        if not files or prometheus is not None or config is not None:
             # These imports would double the time of `adopt -f`, which needs none of them.
-            from agentscaler_cli.access.trial_recording import recording_warning  # noqa: PLC0415
-            from agentscaler_cli.adopt.live import convert_named, warn_if_adopted  # noqa: PLC0415
-            from agentscaler_cli.subcommands.adoption.find_input import add_input  # noqa: PLC0415
+            from agentscaler_cli.access.prometheus import ServerOptions, Servers  # noqa: PLC0415
+            from agentscaler_cli.subcommands.adoption.adopt_live import LiveAdoption  # noqa: PLC0415
 
-            with Cluster(kubeconfig) as cluster:
-                drafts = drafts or convert_named(cluster, place or cluster.namespace, workload)
-                for draft in drafts if finds_input else ():
-                    add_input(cluster, draft, prometheus, config)
-                for draft in drafts:
-                    warn_if_adopted(cluster, draft)
-                not_recorded = recording_warning(cluster)
+            options = ServerOptions(prometheus, config, operator_service=operator_service)
+            with Cluster(kubeconfig, context) as cluster, Servers(cluster, options) as servers:
+                adopted = LiveAdoption(cluster, servers, options, port).run(selection, drafts)
+            drafts, failures = adopted.drafts, adopted.failures
+            remarks += adopted.remarks
     except AdoptError as error:
         fail(CliError(printable(str(error)), exit_code=2))
     except KubeError as error:
         fail(cli_error(error))
     except CliError as error:
         fail(error)
-    sys.stdout.buffer.write("---\n".join(each.text() for each in drafts).encode())
-    if not sys.stdout.isatty():  # A pipe into kubectl would hide the comments.
-        _repeat_comments(drafts)
-    if not_recorded:
-        print(f"Warning: {not_recorded}", file=sys.stderr)
+    sys.stdout.buffer.write(_manifests(drafts, output).encode())
+    sys.stdout.flush()
+    hides_comments = output is Output.JSON or not sys.stdout.isatty()
+    lines = plain_lines([*_notes(drafts, with_comments=hides_comments), *map(Note, remarks)])
+    for line in (*lines, *(printable(f"agentscaler: {each}") for each in failures)):
+        print(line, file=sys.stderr)
+    if failures:
+        raise typer.Exit(max(each.exit_code for each in failures))
+    if not drafts:
+        fail(CliError("no workload is left to adopt: check the namespace and the selector"))
 
 
-def _repeat_comments(drafts: list[Draft]) -> None:
+def _manifests(drafts: Sequence[Draft], output: Output) -> str:
+    if output is Output.YAML or not drafts:
+        return "---\n".join(each.text() for each in drafts)
+    bodies = [each.body() for each in drafts]
+    return output.text(bodies[0] if len(bodies) == 1 else {"apiVersion": "v1", "kind": "List", "items": bodies})
+
+
+def _notes(drafts: Sequence[Draft], *, with_comments: bool) -> Iterator[Note]:
     for draft in drafts:
-        for line in plain_lines(draft.preface):
-            print(line, file=sys.stderr)
-        for omission in draft.omissions:
-            print(printable(f"Warning: {draft.source}: not carried over: {omission}"), file=sys.stderr)
+        if with_comments or len(drafts) > 1:
+            yield Note(draft.summary)
+        if with_comments:
+            yield from (Note(f"Warning: not carried over: {origin}: {why}") for origin, why in draft.omissions)
+        yield from draft.notes()
+    step = drafts[0].next_step if len(drafts) == 1 else None
+    if step is not None:
+        yield Note(f"Next: Apply the manifest. {step.text}", step.block)
+    if drafts:
+        yield Note(_STATUS)
 
 
-def _from_files(files: list[Path], namespace: str | None) -> list[Draft]:
+def _from_files(files: list[Path], namespace: str | None) -> tuple[list[Draft], list[str]]:
+    """Return the drafts, and a remark for each workload that gets none."""
     objects = [each for file in files for each in read_objects(file, KINDS)]
     for metadata in (each.get("metadata") for each in objects):
         if namespace and isinstance(metadata, dict) and not metadata.get("namespace"):
             metadata["namespace"] = namespace
-    return convert(objects)
+    drafts = convert(objects)
+    by_name: dict[str, list[Draft]] = {}
+    for draft in drafts:
+        by_name.setdefault(draft.spec["scaleTargetRef"]["name"], []).append(draft)
+    claims = among([each for each in objects if each["kind"] == CLAIM])
+    remarks: list[str] = []
+    for workload in (each for each in objects if each["kind"] in WORKLOADS):
+        own = [each for each in by_name.get(name_of(workload), ()) if _adopts(each.body(), workload)]
+        for draft in own:
+            add_workload_facts(draft, Workload(workload, claims))
+        if not own:
+            remarks.append(f"Left out: {title(workload)}. The input has autoscalers, but none for it. Pass it alone.")
+    return drafts, remarks
 
 
-def _place_and_name(wanted: str, namespace: str | None) -> tuple[str, str]:
-    place, _, name = wanted.rpartition("/")
-    if not name or "/" in place or (place and namespace and place != namespace):
-        raise CliError(f"{wanted}: expected NAMESPACE/NAME, or NAME with --namespace", exit_code=2)
-    return place or namespace or "", name
+def _adopts(body: Body, workload: Body) -> bool:
+    return targets(body, workload) and same_namespace(body, workload)

@@ -1,112 +1,90 @@
-"""`agentscaler handover`: prepares a running workload for a manifest without `replicas`."""
+"""`agentscaler handover`: gives a running workload's replica count to the operator, or back to its autoscaler."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, Final
+from typing import Annotated
 
 import typer
 
-from agentscaler.files.manifest_objects import Body, at, helm_release, name_of, title
-from agentscaler.kube.client.errors import Conflict, KubeError, NotFound
+from agentscaler.api.crd import KIND
+from agentscaler.files.manifest_objects import Body
+from agentscaler.kube.client.errors import KubeError
+from agentscaler.kube.watch.store import project
 from agentscaler_cli.access.cluster import Cluster, cli_error
-from agentscaler_cli.inject.handover import metadata_without_replicas, revision_without_replicas
+from agentscaler_cli.access.completion import complete_name
+from agentscaler_cli.access.selection import Named, kind_of, named
+from agentscaler_cli.subcommands.adoption.autoscaler_switch import disable_autoscalers, restore_autoscalers
+from agentscaler_cli.subcommands.adoption.replicas_field import release_replicas
 from agentscaler_cli.terminal.errors import CliError, fail
-from agentscaler_cli.terminal.options import Kubeconfig, Namespace
-
-_API: Final = {"deployment": "apps/v1", "statefulset": "apps/v1", "rollout": "argoproj.io/v1alpha1"}
-_ATTEMPTS: Final = 5
+from agentscaler_cli.terminal.notes import Note, plain_lines
+from agentscaler_cli.terminal.options import Context, Kubeconfig, Namespace
+from agentscaler_cli.workload.reader import Reader
 
 
 def handover(
     *,
-    deployment: Annotated[str, typer.Option(metavar="[KIND/]NAME", help="Deployment, StatefulSet or Rollout.")],
+    names: Annotated[
+        list[str] | None,
+        typer.Argument(
+            metavar="[NAME]...",
+            help="Deployments, StatefulSets or Rollouts, each as NAME, KIND/NAME or NAMESPACE/NAME.",
+            show_default=False,
+            autocompletion=complete_name,
+        ),
+    ] = None,
+    deployment: Annotated[str | None, typer.Option(metavar="[KIND/]NAME", help="A further workload.")] = None,
     namespace: Namespace = None,
+    undo: Annotated[
+        bool, typer.Option("--undo", help="Enable the autoscaler again, with its previous values.")
+    ] = False,
     dry_run: Annotated[bool, typer.Option("--dry-run", help="Print the changes without making them.")] = False,
     kubeconfig: Kubeconfig = None,
+    context: Context = None,
 ) -> None:
-    """Keep a running workload's replica count when replicas is removed from its manifest.
+    """Hand a running workload's replica count over to the operator, without changing a pod.
 
-    Run it once, before the first upgrade with `agentscaler inject`. Otherwise that upgrade resets the count to 1. The
-    command removes replicas from the stored revisions of the workload's Helm release, from kubectl's last applied
-    configuration and from managedFields. It does not restart or scale pods.
+    If the workload's AgentDeployment is in mode Auto and Ready, the command disables the workload's HPA, or pauses its
+    ScaledObject. It then waits until the operator has taken over, and otherwise enables the autoscaler again. Run it
+    with --undo before you leave mode Auto or delete the AgentDeployment.
+
+    In every mode, the command makes Helm and kubectl forget that an earlier manifest has set replicas. Otherwise the
+    first release without that field resets the count to 1. For that, it edits the stored revisions of the Helm release,
+    kubectl's last applied configuration and managedFields.
     """
+    if not names and deployment is None:
+        fail(CliError("pass the name of a workload, such as deployment/support", exit_code=2))
     try:
-        with Cluster(kubeconfig) as cluster:
-            path, workload = _find(cluster, namespace or cluster.namespace, deployment)
-            # All revisions are converted before the first write, so that an unreadable one changes nothing.
-            revisions = list(_revisions(cluster, workload))
-            changed = [place for place, _, _ in revisions]
-            for _, secret, patch in () if dry_run else revisions:
-                cluster.patch(secret, patch)
-            if metadata_without_replicas(workload) if dry_run else _release_field(cluster, path):
-                changed.append(f"the record of applied fields of {title(workload)}")
+        with Cluster(kubeconfig, context) as cluster:
+            for wanted in _wanted(cluster, names or [], deployment, namespace):
+                # A reader keeps what it has read, and one workload's handover changes the Helm release of the next.
+                reader = Reader(cluster)
+                workload = reader.of(_find(reader, wanted))
+                steps = (restore_autoscalers,) if undo else (release_replicas, disable_autoscalers)
+                for step in steps:
+                    for note in step(cluster, workload, is_dry_run=dry_run):
+                        print(*plain_lines([note]) if isinstance(note, Note) else [note], sep="\n", flush=True)
     except KubeError as error:
         fail(cli_error(error))
+    except PermissionError as error:
+        fail(CliError(str(error)))
     except CliError as error:
         fail(error)
-    for place in changed:
-        print(f"{'Would remove' if dry_run else 'Removed'} replicas from {place}.")
-    if not changed:
-        print(f"Nothing to change: no manifest that Helm or kubectl has applied sets replicas of {title(workload)}.")
-    if release := helm_release(workload):
-        print(
-            f"The chart of Helm release {release} can still reset the count: most charts set replicas once their "
-            "autoscaling is off. Leave that value as it is, and deploy every release through `agentscaler inject`."
-        )
 
 
-def _find(cluster: Cluster, namespace: str, wanted: str) -> tuple[str, Body]:
-    kind, _, name = wanted.rpartition("/")
-    kinds = [each for each in _API if not kind or kind.lower().removesuffix("s") == each]
-    if not kinds or not name:
-        raise CliError(f"--deployment {wanted}: expected NAME or KIND/NAME, with one of {', '.join(_API)}", exit_code=2)
-    for each in kinds:
-        path = f"/apis/{_API[each]}/namespaces/{namespace}/{each}s/{name}"
-        try:
-            return path, cluster.raw(path)
-        except NotFound:
-            continue
-    raise CliError(f"no {' or '.join(kinds)} named {name} in namespace {namespace}: check the name and --namespace")
+def _wanted(cluster: Cluster, names: list[str], deployment: str | None, namespace: str | None) -> Iterator[Named]:
+    yield from (named(cluster, each, namespace) for each in names)
+    if deployment is not None:
+        kind, _, name = deployment.rpartition("/")
+        if not name or (kind and kind_of(kind) is None):
+            raise CliError(
+                f"--deployment {deployment}: expected NAME or KIND/NAME, such as deployment/web", exit_code=2
+            )
+        yield Named(namespace or cluster.namespace, kind_of(kind), name)
 
 
-def _revisions(cluster: Cluster, workload: Body) -> Iterator[tuple[str, str, Body]]:
-    """Yield the description, the path and the patch of each Helm revision that sets the workload's replicas."""
-    release = helm_release(workload)
-    namespace = at(workload, "metadata", "annotations", "meta.helm.sh/release-namespace")
-    if not release or not namespace:
-        return
-    # By default, Flux stores a release beside its HelmRelease, which can be in another namespace.
-    of_flux = at(workload, "metadata", "labels", "helm.toolkit.fluxcd.io/namespace")
-    for storage in filter(None, (namespace, of_flux)):
-        path = f"/api/v1/namespaces/{storage}/secrets"
-        if secrets := cluster.raw(path, {"labelSelector": f"owner=helm,name={release}"})["items"]:
-            break
-    else:
-        raise CliError(
-            f"namespace {namespace} has no Secret of Helm release {release}, and other storage is not supported: "
-            "upgrade at a quiet time instead, and restore the count with `kubectl scale`"
-        )
-    for secret in secrets:
-        place = f"revision {at(secret, 'metadata', 'labels', 'version')} of Helm release {release}"
-        try:
-            stored = revision_without_replicas(at(secret, "data", "release") or "", workload)
-        except ValueError as error:
-            raise CliError(f"cannot read {place} ({error}): check Secret {name_of(secret)} with Helm") from error
-        if stored is not None:
-            unchanged = {"resourceVersion": secret["metadata"]["resourceVersion"]}
-            yield place, f"{path}/{name_of(secret)}", {"metadata": unchanged, "data": {"release": stored}}
-
-
-def _release_field(cluster: Cluster, path: str) -> bool:
-    """Remove `replicas` from the workload's records of applied fields, and return whether they had it."""
-    for _ in range(_ATTEMPTS):
-        workload = cluster.raw(path)
-        if not (changes := metadata_without_replicas(workload)):
-            return False
-        try:
-            cluster.patch(path, {"metadata": {**changes, "resourceVersion": workload["metadata"]["resourceVersion"]}})
-        except Conflict:  # its controller wrote the status in the meantime
-            continue
-        return True
-    raise CliError(f"{title(workload)} keeps changing: run the command again when its rollout has finished")
+def _find(reader: Reader, wanted: Named) -> Body:
+    if wanted.kind != KIND:
+        return reader.find(*wanted)
+    target = project(reader.cluster.get(wanted.namespace, wanted.name)).target
+    return reader.find(wanted.namespace, target.kind, target.name)

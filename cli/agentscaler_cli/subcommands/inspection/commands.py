@@ -21,6 +21,7 @@ from agentscaler_cli.subcommands.inspection.explain import explained, from_recor
 from agentscaler_cli.subcommands.inspection.grace_period import grace_lines
 from agentscaler_cli.subcommands.inspection.metrics import as_overrides, metric_lines
 from agentscaler_cli.subcommands.inspection.missing_input import input_lines
+from agentscaler_cli.subcommands.inspection.next_step import step_lines
 from agentscaler_cli.subcommands.inspection.objectives import objective_rows, objective_table
 from agentscaler_cli.subcommands.inspection.pod_size import print_size, size_json, size_of
 from agentscaler_cli.subcommands.inspection.status import (
@@ -174,7 +175,11 @@ def _print_one(operator: _Operator, body: dict[str, Any]) -> None:
         operator.warn_if_not_recorded([body])
     print_size(size_of(found.newest), "cannot reach the operator" if found.may_be_down else found.problem)
     _print_lines(grace_lines(found.newest))
-    _print_lines(_input_lines(operator.cluster, body, found, operator.url, operator.service))
+    # Without an input, the search for one is the next step.
+    _print_lines(
+        _input_lines(operator.cluster, body, found, operator.url, operator.service)
+        or step_lines(operator.cluster, body)
+    )
     if found.may_be_down:
         print(f"Warning: {found.problem}.", file=sys.stderr)
 

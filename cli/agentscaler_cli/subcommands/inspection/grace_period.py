@@ -10,8 +10,8 @@ from agentscaler.core.estimators.removal.longest_run import known_seconds
 from agentscaler.core.model.observation import SignalName
 from agentscaler.signals.run_length import RunLength, from_histogram
 from agentscaler.stored.decision_records import from_json
-from agentscaler_cli.adopt.notes import wrapped
 from agentscaler_cli.inputs.grace import comparison
+from agentscaler_cli.terminal.notes import wrapped
 
 
 def grace_lines(record: dict[str, Any] | None) -> list[str]:

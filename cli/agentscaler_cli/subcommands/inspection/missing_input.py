@@ -13,10 +13,11 @@ from agentscaler_cli.access.cluster import Cluster
 from agentscaler_cli.access.operator_records import survey
 from agentscaler_cli.adopt.draft import AdoptError
 from agentscaler_cli.adopt.live import convert_workload
-from agentscaler_cli.adopt.notes import Note, plain_lines
 from agentscaler_cli.inputs.advice import as_patch
-from agentscaler_cli.inputs.search import advise, read_workload
+from agentscaler_cli.inputs.search import advise
 from agentscaler_cli.terminal.errors import CliError
+from agentscaler_cli.terminal.notes import Note, plain_lines
+from agentscaler_cli.workload.reader import Reader
 
 _WITHOUT_SERIES: Final = (Reason.WRONG_FRAMEWORK, Reason.SIGNALS_EMPTY, Reason.TARGETS_DOWN)
 
@@ -35,13 +36,17 @@ def input_lines(cluster: Cluster, body: Body, *, url: str | None, service: str, 
         return []
     namespace = namespace_of(body)
     target = project(body).target
-    command = f"$ agentscaler adopt {namespace}/{target.name} --prometheus URL"
+    command = f"$ agentscaler adopt {namespace}/{target.name}"
     if may_be_down:
         return plain_lines([Note("This command looks for an input without the operator:", command)])
     try:
         exported = survey(cluster, namespace, name_of(body), url=url, service=service)
-        workload = read_workload(cluster, namespace, target)
-        advice = advise(cluster, convert_workload(cluster, workload), workload, exported)
+        reader = Reader(cluster)
+        found = reader.read(namespace, target)
+        if found is None:  # The conditions report that.
+            return []
+        workload = reader.of(found, body["spec"])
+        advice = advise(cluster, convert_workload(workload), workload, exported)
     except (AdoptError, CliError, KubeError) as error:
         return plain_lines([Note(f"The search for an input has failed: {error}. This command repeats it:", command)])
     fields = dict(advice.fields)

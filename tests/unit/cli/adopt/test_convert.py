@@ -10,6 +10,7 @@ from agentscaler.catalog.demand import BUILT_IN
 from agentscaler.files.yaml_files import documents, dumped
 from agentscaler_cli.adopt.convert import without_autoscaler
 from agentscaler_cli.commands import app
+from agentscaler_cli.workload.model import AUTOSCALER_ANNOTATION
 from tests.support.adopt.manifests import BEHAVIOR, CPU, QUEUES, REDIS, TARGET, Body, cron, hpa, scaled_object, trigger
 
 WEEKDAYS = ["Mon", "Tue", "Wed", "Thu", "Fri"]
@@ -20,12 +21,12 @@ def run(*objects: Any) -> Result:
 
 
 def adopted(*objects: Any) -> tuple[Body, str]:
-    """Return `tuning.replicas` of the only result, and its comments as one line."""
+    """Return `tuning.replicas` of the only result, and its comments and warnings as one line."""
     result = run(*objects)
     assert result.exit_code == 0, result.stderr
     (body,) = documents(result.stdout)
     comments = " ".join(line.lstrip("# ") for line in result.stdout.splitlines() if line.startswith("#"))
-    return body["spec"]["tuning"]["replicas"], comments
+    return body["spec"]["tuning"]["replicas"], " ".join(f"{comments} {result.stderr}".split())
 
 
 def test_hpa_becomes_a_dry_run_with_its_bounds_and_behavior() -> None:
@@ -34,9 +35,13 @@ def test_hpa_becomes_a_dry_run_with_its_bounds_and_behavior() -> None:
     dry = {"mode": "Recommend"}
     replicas = {**dry, "min": 2, "max": 9, "behavior": BEHAVIOR}
     tuning = {"replicas": replicas, "workers": dry, "cache": dry, "circuitBreaker": dry}
-    assert body["metadata"] == {"name": "web", "namespace": "shop"}
+    assert body["metadata"] == {
+        "name": "web",
+        "namespace": "shop",
+        "annotations": {AUTOSCALER_ANNOTATION: "HorizontalPodAutoscaler/h"},
+    }
     assert body["spec"] == {"scaleTargetRef": TARGET, "tuning": tuning}
-    assert "# - spec.metrics[0] (Resource cpu): " in result.stdout
+    assert "# Not carried over: spec.metrics[0] (Resource cpu): " in result.stdout
     assert "spec.metrics[0] (Resource cpu)" in result.stderr
 
 
@@ -75,7 +80,7 @@ def test_queue_trigger_uses_built_in_templates_and_scales_to_zero(source: Body, 
     result = run(scaled_object(source))
     replicas = documents(result.stdout)[0]["spec"]["tuning"]["replicas"]
     assert replicas == {"mode": "Recommend", "min": 0, "max": 100, "externalDemand": demand}
-    assert (result.stderr, "hunter2" in result.stdout) == ("", False)
+    assert ("not carried over" in result.stderr, "hunter2" in result.output) == (False, False)
     for template in (BUILT_IN[demand[key]] for key in ("template", "runningTemplate") if key in demand):
         assert all(f"${{{name}}}" in template.promql for name in demand["parameters"])
 
@@ -212,37 +217,55 @@ def test_bad_input_prints_the_remedy_and_no_manifest(source: Body, message: str)
     assert message in result.stderr
 
 
-def owned_by(kind: str) -> Body:
-    return {"ownerReferences": [{"kind": kind, "name": "parent", "controller": True}]}
+def test_manifest_has_one_comment_on_its_source_and_one_for_each_omission() -> None:
+    result = run(scaled_object(REDIS, advanced={"restoreToOriginalReplicaCount": True}))
+    comments = " ".join(line for line in result.stdout.splitlines() if line.startswith("#"))
+    assert comments.startswith("# Converted from ScaledObject web-so. # Not carried over: spec.advanced.restoreTo")
+    assert comments.count("Not carried over") == 1
+    assert ("Have Prometheus" in comments, "Have Prometheus" in result.stderr) == (False, True)
+
+
+@pytest.mark.parametrize(("up", "expected"), [("Disabled", None), ("Max", "Disabled")])
+def test_a_disabled_hpa_does_not_disable_the_operator(up: str, expected: str | None) -> None:
+    replicas, _ = adopted(hpa(behavior={"scaleUp": {"selectPolicy": up}, "scaleDown": {"selectPolicy": "Disabled"}}))
+    assert replicas.get("behavior", {}).get("scaleDown", {}).get("selectPolicy") == expected
+
+
+def with_volume(mode: str, replicas: int) -> list[Body]:
+    pod = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}
+    workload = {**TARGET, "metadata": {"name": "web"}, "spec": {"replicas": replicas, "template": {"spec": pod}}}
+    return [workload, {"kind": "PersistentVolumeClaim", "metadata": {"name": "data"}, "spec": {"accessModes": [mode]}}]
 
 
 @pytest.mark.parametrize(
-    ("metadata", "advice"),
+    ("mode", "replicas", "autoscaler", "bounds"),
     [
-        ({"annotations": {"meta.helm.sh/release-name": "shop"}}, ["Helm release shop", "Leave autoscaling on"]),
-        ({"labels": {"app.kubernetes.io/managed-by": "Helm"}}, ["A Helm chart", "--post-renderer agentscaler"]),
-        ({"annotations": {"argocd.argoproj.io/tracking-id": "shop"}}, ["Argo CD manages", "-o kustomize"]),
-        (
-            {"labels": {"helm.toolkit.fluxcd.io/name": "shop", "app.kubernetes.io/managed-by": "Helm"}},
-            ["Flux manages", "handover --deployment deployment/web --namespace agents"],
-        ),
-        (owned_by("LlamaStackDistribution"), ["LlamaStackDistribution parent owns", "do not switch"]),
-        (owned_by("HTTPScaledObject"), ["HTTPScaledObject parent owns", "Route the requests directly"]),
+        ("ReadWriteOnce", 1, None, (1, 1)),
+        ("ReadWriteOnce", 1, hpa(), (2, 2)),
+        ("ReadWriteOnce", 3, hpa(), (2, 3)),
+        ("ReadWriteOnce", 0, scaled_object(REDIS), (0, 1)),
+        ("ReadWriteOncePod", 3, hpa(), (1, 1)),
+        ("ReadWriteMany", 3, hpa(), (2, 9)),
     ],
-    ids=["release", "chart", "argo-cd", "flux", "controller", "http-add-on"],
 )
-def test_steps_name_the_owner_of_the_autoscaler_and_do_not_delete_it(metadata: Body, advice: list[str]) -> None:
-    _, comments = adopted(hpa() | {"metadata": {"name": "h", "namespace": "agents", **metadata}})
-    assert [each for each in advice if each not in comments] == []
-    assert "delete HorizontalPodAutoscaler" not in comments
-    assert "`agentscaler compare web --namespace agents --since 7d`" in comments
+def test_a_volume_for_one_node_keeps_the_workload_from_growing(mode, replicas, autoscaler, bounds) -> None:
+    found, _ = adopted(*with_volume(mode, replicas), *filter(None, [autoscaler]))
+    assert (found["min"], found["max"]) == bounds
 
 
-def test_hpa_without_an_owner_is_deleted_and_a_scaled_object_is_paused() -> None:
-    assert "Then delete HorizontalPodAutoscaler" in adopted(hpa())[1]
-    _, comments = adopted(scaled_object(REDIS, advanced={"restoreToOriginalReplicaCount": True}))
-    assert "Then pause ScaledObject" in comments
-    assert "Deleting the ScaledObject resets the workload" in comments
+def test_a_schedule_cannot_exceed_the_bound_of_a_volume() -> None:
+    found, _ = adopted(*with_volume("ReadWriteOnce", 1), scaled_object(cron("0 6 * * *", "0 7 * * *")))
+    assert [each["min"] for each in found["schedules"]] == [1, 0]
+
+
+def test_labels_are_copied_without_those_for_which_a_tool_would_prune_the_object() -> None:
+    pruning = ("app.kubernetes.io/instance", "argocd.argoproj.io/instance", "kustomize.toolkit.fluxcd.io/name")
+    labels = {"team": "a", "helm.sh/chart": "web-1", **dict.fromkeys(pruning, "shop")}
+    result = run(
+        {**TARGET, "metadata": {"name": "web", "labels": labels}}, hpa(), {**TARGET, "metadata": {"name": "b"}}
+    )
+    assert documents(result.stdout)[0]["metadata"]["labels"] == {"team": "a"}
+    assert "Left out: Deployment b." in result.stderr
 
 
 def test_gauge_of_the_pods_points_to_the_override() -> None:
@@ -255,4 +278,4 @@ def test_http_scaled_object_keeps_its_bounds_and_a_pod(target: Body) -> None:
     spec = {"hosts": ["web.example"], "scaleTargetRef": target | {"service": "web"}, "replicas": {"min": 0, "max": 3}}
     replicas, comments = adopted({"kind": "HTTPScaledObject", "metadata": {"name": "front"}, "spec": spec})
     assert replicas == {"mode": "Recommend", "min": 1, "max": 3}
-    assert "Only then remove HTTPScaledObject front" in comments
+    assert "first route the requests directly to your Service" in comments

@@ -31,10 +31,10 @@ def adopted(*triggers: Body, minimum: int = 1) -> tuple[Body, str, str]:
     """Return the spec, the comments as one line, and the warnings."""
     source = dumped(scaled_object(*triggers, minReplicaCount=minimum))
     result = CliRunner().invoke(app, ["adopt", "-f", "-"], input=source)
-    assert result.exit_code == 0, result.stderr
+    assert result.exit_code == 0, " ".join(result.stderr.split())
     assert "hunter2" not in result.stdout
     comments = " ".join(line.lstrip("# ") for line in result.stdout.splitlines() if line.startswith("#"))
-    return documents(result.stdout)[0]["spec"], comments, result.stderr
+    return documents(result.stdout)[0]["spec"], comments, " ".join(result.stderr.split())
 
 
 @pytest.mark.parametrize(
@@ -55,7 +55,7 @@ def adopted(*triggers: Body, minimum: int = 1) -> tuple[Body, str, str]:
 def test_quantile_becomes_the_latency_objective(query: str, threshold: Any, quantile: str, milliseconds: int) -> None:
     spec, _, warnings = adopted(prometheus(query, threshold))
     assert spec["objectives"] == {"latency": {"quantile": quantile, "targetMilliseconds": milliseconds}}
-    assert warnings == ""
+    assert "not carried over" not in warnings
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ def test_quantile_becomes_the_latency_objective(query: str, threshold: Any, quan
 def test_error_ratio_becomes_the_error_objective(query: str, threshold: str, percent: Any) -> None:
     spec, _, warnings = adopted(prometheus(query, threshold))
     assert spec["objectives"] == {"errorRate": {"targetPercent": percent}}
-    assert warnings == ""
+    assert "not carried over" not in warnings
 
 
 @pytest.mark.parametrize(
@@ -113,14 +113,14 @@ def test_first_trigger_of_each_kind_is_kept() -> None:
     spec, comments, warnings = adopted(*triggers)
     latency = {"quantile": "0.95", "targetMilliseconds": 30_000}
     assert spec["objectives"] == {"latency": latency, "errorRate": {"targetPercent": 2}}
-    assert "The trigger reads http_request_duration_seconds, but" in comments
-    assert "spec.triggers[2] (prometheus): An AgentDeployment has one objectives.latency" in warnings
+    assert "The trigger reads http_request_duration_seconds, but" in warnings
+    assert "spec.triggers[2] (prometheus): An AgentDeployment has one objectives.latency" in comments
 
 
 def test_threshold_per_pod_and_unknown_options_are_pointed_out() -> None:
     source = prometheus(P95, "30", activationThreshold="1") | {"metricType": None}
-    _, comments, warnings = adopted(source)
-    assert "metricType is AverageValue" in comments
+    _, _, warnings = adopted(source)
+    assert "metricType is AverageValue" in warnings
     assert "no equivalent: activationThreshold." in warnings
 
 

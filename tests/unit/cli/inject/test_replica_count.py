@@ -82,3 +82,31 @@ def test_hpa_is_removed_from_a_list() -> None:
 def test_agent_for_which_the_operator_has_values_still_gets_its_settings(options: str) -> None:
     pod = injected(CHART + options)["Deployment"]["spec"]["template"]["spec"]
     assert pod["volumes"][0]["configMap"]["name"] == "scaler-settings"
+
+
+@pytest.mark.parametrize(
+    ("others", "keeps"),
+    [
+        (in_mode("Recommend", "gate: {}"), True),
+        (in_mode("Recommend") + autoscaler(), False),
+        (in_mode("Recommend").replace("scaler}", "scaler, annotations: {agentscaler.dev/autoscaler: x}}"), False),
+        (in_mode("Off"), False),
+        (in_mode("Auto"), False),
+    ],
+    ids=["dry run", "with an autoscaler", "with an autoscaler elsewhere", "off", "auto"],
+)
+def test_replicas_stay_only_if_nothing_else_sets_the_count(others: str, keeps: bool) -> None:
+    assert ("replicas" in injected(CHART + others)["Deployment"]["spec"]) is keeps
+
+
+@pytest.mark.parametrize(("minimum", "warns"), [(3, False), (6, True)])
+def test_dry_run_warns_about_a_count_below_the_minimum(minimum: int, warns: bool) -> None:
+    result = run(CHART + in_mode("Recommend").replace("'Recommend'", f"Recommend, min: {minimum}"))
+    assert ("to 3, below the minimum" in result.stderr) is warns
+
+
+@pytest.mark.parametrize(("metadata", "exit_code"), [("{name: other, uid: a}", 0), ("{name: other}", 2)])
+def test_only_an_export_from_the_cluster_may_name_workloads_of_other_releases(metadata: str, exit_code: int) -> None:
+    other = in_mode("Auto").replace("name: web", "name: api").replace("{name: scaler}", metadata)
+    assert run(CHART + in_mode("Auto") + other).exit_code == exit_code
+    assert run(CHART + other).exit_code == 2

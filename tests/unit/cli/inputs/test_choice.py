@@ -14,6 +14,8 @@ from agentscaler_cli.inject.workloads import Options, inject
 from agentscaler_cli.inputs.advice import apply
 from agentscaler_cli.inputs.choice import choose
 from agentscaler_cli.inputs.subject import Subject
+from agentscaler_cli.terminal.notes import plain_lines
+from agentscaler_cli.workload.model import Workload, among
 from tests.support.adopt.manifests import CPU, REDIS, Body, demand, hpa, scaled_object, trigger
 from tests.support.adopt.public_shapes import Shape
 
@@ -24,14 +26,16 @@ WEB = Shape("web", hpa(metrics=[CPU]))
 WORKER = replace(WEB, serves_requests=False)
 
 
-def adopted(shape: Shape, survey: Survey = SCRAPED, metadata: Body | None = None, **more: Any) -> tuple[Body, str]:
-    """Return the spec, and the comments in one line."""
-    workload, *services = shape.manifests()
-    workload["metadata"] |= {"namespace": "shop", **(metadata or {})}
+def adopted(
+    shape: Shape, survey: Survey = SCRAPED, services: list[Body] | None = None, **more: Any
+) -> tuple[Body, str]:
+    """Return the spec, and what the user reads, in one line."""
+    workload, *own_services = shape.manifests()
+    workload["metadata"]["namespace"] = "shop"
     (draft,) = convert([shape.own_autoscaler()])
-    apply(choose(Subject(draft, workload, survey, **{"services": services, **more})), draft)
+    apply(choose(Subject(draft, Workload(workload, among(services or own_services)), survey, **more)), draft)
     comments = (line.removeprefix("#") for line in draft.text().splitlines() if line.startswith("#"))
-    return yaml.safe_load(draft.text())["spec"], " ".join(" ".join(comments).split())
+    return yaml.safe_load(draft.text())["spec"], " ".join(" ".join([*plain_lines(draft.notes()), *comments]).split())
 
 
 def exporting(*names: str, **more: Any) -> Survey:
@@ -97,6 +101,15 @@ def test_preset_wins_only_over_a_fallback(exporter: RecognizedExporter, framewor
             running(MODE="worker", CELERY_QUEUES="runs"),
             demand("celery-waiting", "celery-running", 1, queue="runs"),
         ),
+        (
+            running("celery", "worker", CELERY_WORKER_QUEUES="agents", CELERY_WORKER_CONCURRENCY="8"),
+            demand("celery-waiting", "celery-running", 8, queue="agents"),
+        ),
+        (
+            running("celery", "worker", "-Q", "runs", CELERY_WORKER_QUEUES="agents"),
+            demand("celery-waiting", "celery-running", 1, queue="runs"),
+        ),
+        (running("celery", "-A", "app", "worker", CELERY_WORKER_QUEUES=""), None),
         (running("n8n", "worker"), demand("n8n-waiting", "n8n-running", 10)),
         (running(MODE="worker", CELERY_BROKER_URL="redis://r"), None),
         (running("celery", "worker", "-Q", "$(FROM_A_SECRET)"), None),
@@ -280,7 +293,7 @@ def test_trigger_on_an_ingress_keeps_its_latency_and_gets_a_gate(histogram: str,
     assert spec["objectives"] == {"latency": {"quantile": "0.9", "targetMilliseconds": 20000}}
     assert spec["gate"] == {}
     assert "from an ingress" in comments
-    assert "from an ingress" in " ".join(convert([shape.own_autoscaler()])[0].next_steps)
+    assert "from an ingress" in " ".join(convert([shape.own_autoscaler()])[0].checks)
 
 
 def test_pods_that_are_not_scraped_come_first_with_their_monitor() -> None:
@@ -290,39 +303,6 @@ def test_pods_that_are_not_scraped_come_first_with_their_monitor() -> None:
     assert spec["gate"] == {}
     assert adopted(WEB, Survey(scraped_pods=2))[1].startswith("Every scrape of the pods")
     assert adopted(WEB, replace(SCRAPED, names=None))[1].startswith("Prometheus has refused")
-
-
-@pytest.mark.parametrize(
-    ("metadata", "command"),
-    [
-        ({}, "agentscaler inject --agent-deployment=web-agd.yaml < MANIFEST | kubectl apply --namespace shop -f -"),
-        (
-            {"managedFields": [{"manager": "kubectl", "operation": "Apply"}]},
-            "agentscaler inject --agent-deployment=web-agd.yaml < MANIFEST | kubectl apply --server-side --namespace",
-        ),
-        (
-            {"annotations": {"meta.helm.sh/release-name": "store"}, "labels": {"helm.sh/chart": "my-app-1.2.3-rc1_b"}},
-            "helm upgrade store CHART --version 1.2.3-rc1+b --namespace shop --reuse-values --post-renderer",
-        ),
-        (
-            {"labels": {"helm.toolkit.fluxcd.io/name": "web"}},
-            "agentscaler inject --agent-deployment=web-agd.yaml -o kus",
-        ),
-    ],
-)
-def test_command_for_the_gate_fits_the_tool_that_deploys(metadata: Body, command: str) -> None:
-    _, comments = adopted(WEB, metadata=metadata)
-    assert f"$ agentscaler handover --deployment deployment/web --namespace shop && {command}" in comments
-
-
-def test_command_for_the_gate_keeps_the_other_adopted_workloads_of_the_release() -> None:
-    siblings = {"jobs": {"kind": "Deployment", "metadata": {"name": "worker"}}}
-    _, comments = adopted(WEB, metadata={"annotations": {"meta.helm.sh/release-name": "store"}}, siblings=siblings)
-    assert (
-        "&& agentscaler handover --deployment deployment/worker --namespace shop "
-        "&& kubectl get agd jobs --namespace shop -o yaml > other-agds.yaml && helm upgrade store"
-    ) in comments
-    assert "--agent-deployment=web-agd.yaml --post-renderer-args --agent-deployment=other-agds.yaml" in comments
 
 
 def test_the_manifest_for_a_gauge_changes_no_pod_at_the_switch() -> None:
@@ -335,12 +315,10 @@ def test_the_manifest_for_a_gauge_changes_no_pod_at_the_switch() -> None:
     assert stream.objects()[0]["spec"]["template"] == workload["spec"]["template"]
 
 
-def test_port_without_a_name_takes_two_rollouts() -> None:
-    shape = replace(WEB, container={"ports": [{"containerPort": 8000}]})
-    _, service = shape.manifests()
-    service["spec"]["ports"][0]["targetPort"] = 8000
-    _, comments = adopted(shape, services=[service])
-    assert comments.index("--unnamed-port=name") < comments.index("--unnamed-port=route")
+def test_gauges_that_may_count_running_work_are_shown_and_not_chosen() -> None:
+    spec, comments = adopted(WEB, exporting("app_active_requests", running_gauges=(("app_active_requests", 71.0),)))
+    assert "signals" not in spec
+    assert "app_active_requests 71" in comments
 
 
 def test_port_that_the_gate_cannot_serve_gets_no_gate() -> None:

@@ -28,16 +28,9 @@ def plain_lines(notes: Iterable[Note]) -> list[str]:
     return lines[1:]
 
 
-def wrapped(text: str, bullet: str = "") -> list[str]:
+def wrapped(text: str) -> list[str]:
     """Return the lines of a paragraph. They leave room for the mark of a comment."""
-    return textwrap.wrap(
-        printable(text),
-        _WIDTH,
-        initial_indent=bullet,
-        subsequent_indent=" " * len(bullet),
-        break_long_words=False,
-        break_on_hyphens=False,
-    )
+    return textwrap.wrap(printable(text), _WIDTH, break_long_words=False, break_on_hyphens=False)
 
 
 def printable(text: str) -> str:
