@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.api.conditions import WARNING_STATUS, ConditionType, Reason
 from agentscaler.controller.report.events import QUIET_SECONDS
-from agentscaler.controller.report.status_writer import WARNING_STATUS
 from hack import markdown
 from hack.docstrings import assignments
 

@@ -11,7 +11,17 @@ from typing import Any, Final, NamedTuple
 from agentscaler.core.model.policy import NO_LIMIT
 from agentscaler.signals.client.servers import REPLICA_LABELS
 from agentscaler.signals.query.promql import ORDINAL_SUFFIX, POD_SUFFIX, RANDOM_SUFFIX
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
+from agentscaler.telemetry.object_trials import (
+    INFO,
+    INFO_LABELS,
+    OBJECTIVES_MET,
+    POD_BYTES,
+    POD_CORES,
+    RECOMMENDED_REPLICAS,
+    REPLICAS,
+    RUN_RATE,
+    WORK_VISIBLE,
+)
 
 SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 COLUMNS: Final = 24
@@ -33,6 +43,11 @@ LAST_CHANGE: Final = (
 )
 """The operator exports a change only for a few minutes."""
 ENDED_WAITS: Final = "A wait counts when the run leaves the queue. A stuck queue shows only in the queued runs."
+BY_MODE: Final = "{{replicas_mode}}"
+MODES: Final = (
+    "All services in the time range, by the mode of their replicas. Cores and memory are those that the pods request. "
+    "`agentscaler compare -A` compares each service with its own past."
+)
 
 Json = dict[str, Any]
 
@@ -97,6 +112,44 @@ def of_trial(metric: str) -> str:
     return f"max ({metric}{selector} and {WORK_VISIBLE}{selector})"
 
 
+def of_all(metric: str) -> str:
+    """Return a gauge of all objects."""
+    return f"{metric}{OPERATOR}"
+
+
+def hours(vector: str) -> str:
+    """Return the sum of a vector over all objects and over the hours of the time range, by mode.
+
+    The steps follow the range, so that a month costs no more than a day. An object counts once while the leader
+    changes.
+    """
+    with_mode = f"{of_all(INFO)} * ignoring ({', '.join(INFO_LABELS)}) group_left () ({vector})"
+    by_mode = summed(f"max by (object_uid, replicas_mode) ({with_mode})", "replicas_mode")
+    return f"(sum_over_time(({by_mode})[$__range:$__interval]) * $__interval_ms / 3600000)"
+
+
+def usage_panels(unit: str, vector: str) -> tuple[Panel, Panel]:
+    """Return the total of what the pods use, and the same per 1,000 runs."""
+    thousands_of_runs = f"(3.6 * {hours(of_all(RUN_RATE))} > 0)"
+    per_runs = f"{hours(f'{vector} and {of_all(RUN_RATE)}')} / {thousands_of_runs}"
+    return (
+        Panel(unit, {BY_MODE: hours(vector)}, kind="stat", description=MODES),
+        Panel(f"{unit} per 1,000 runs", {BY_MODE: per_runs}, kind="stat", description=MODES),
+    )
+
+
+TOTALS_ROW: Final = (
+    *usage_panels("Pod-hours", of_all(REPLICAS)),
+    *usage_panels("Core-hours", f"{of_all(REPLICAS)} * {of_all(POD_CORES)}"),
+    *usage_panels("GiB-hours", f"{of_all(REPLICAS)} * {of_all(POD_BYTES)} / 2^30"),
+    Panel(
+        "Time with objectives met",
+        {BY_MODE: f"{hours(of_all(OBJECTIVES_MET))} / {hours(f'{of_all(OBJECTIVES_MET)} >= bool 0')}"},
+        unit="percentunit",
+        kind="stat",
+        description=MODES,
+    ),
+)
 SERVICE_ROW: Final = (
     Panel(
         "Runs queued in pods",
@@ -314,6 +367,7 @@ ROWS: Final = (
     ("Dry run", TRIAL_ROW),
     ("Model provider and cache", PROVIDER_ROW),
     ("Tuned settings (requires settings.objectMetrics)", SETTINGS_ROW),
+    ("Totals for all services", TOTALS_ROW),
     ("Decisions for all services", DECISIONS_ROW),
     ("Operator", OPERATOR_ROW),
 )
@@ -338,7 +392,7 @@ def variable(name: str, label: str, query: str, regex: str = "") -> Json:
 def service_variable(name: str, label: str, matchers: str = "") -> Json:
     """Build a variable from one label of the services in the time range, including those that now sleep.
 
-    The pods name a service with default values. The operator's gauge adds dry runs, and optionally all others.
+    The pods name a workload with a gate. The operator's gauge names every object.
     """
     pods = f"last_over_time(agent_worker_limit{{{matchers}}}[$__range])"
     workloads = f'label_replace({pods}, "name", "$1", "pod", "(.+?){SUFFIX}")'
@@ -365,7 +419,7 @@ def panel(number: int, given: Panel, place: Json) -> Json:
         "targets": targets,
     }
     if given.kind == "stat":
-        text_mode = "name" if given.shows_legend else "auto"
+        text_mode = "name" if given.shows_legend else "value_and_name" if BY_MODE in given.queries else "auto"
         made["options"] = {"reduceOptions": {"calcs": ["lastNotNull"]}, "textMode": text_mode, "colorMode": "none"}
     return made
 

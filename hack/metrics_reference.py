@@ -12,7 +12,7 @@ from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.telemetry.metrics import Telemetry
 from agentscaler.telemetry.object_changes import Change
 from agentscaler.telemetry.object_problems import ObjectProblem, ProblemKind
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE, Trial
+from agentscaler.telemetry.object_trials import DESCRIPTIONS, Control, Info, Snapshot, Trial
 from hack import markdown
 
 _INTRODUCTION: Final = """\
@@ -23,9 +23,8 @@ _PER_OBJECT: Final = """\
 These gauges show the current settings of each AgentDeployment, and have the labels `namespace` and `name`. The operator
 exports them only if the Helm value `settings.objectMetrics` is `true`."""
 _DRY_RUN: Final = """\
-These gauges record a [dry run](../how-to/dry-run.md), and have the labels `namespace` and `name`. The operator exports
-them for each AgentDeployment whose replicas are in mode `Recommend`. With the Helm value `settings.objectMetrics`, it
-exports `agentscaler_object_replicas` in every mode."""
+These gauges record a [dry run](../how-to/dry-run.md) and the time after the switch, and have the labels `namespace` and
+`name`. The operator exports them for each AgentDeployment."""
 _HEADER: Final = ("Metric", "Type", "Labels", "Description")
 
 
@@ -33,7 +32,7 @@ def generate() -> str:
     """Return the text of the page."""
     always = set(_rows(object_metrics=False))
     per_object = ((name, text) for name, _, _, text in sorted(set(_rows(object_metrics=True)) - always))
-    of_dry_run = {row for row in always if row[0].strip("`") in {REPLICAS, RECOMMENDED_REPLICAS, WORK_VISIBLE}}
+    of_dry_run = {row for row in always if row[0].strip("`") in DESCRIPTIONS}
     blocks = (
         _INTRODUCTION,
         "## General metrics",
@@ -54,7 +53,9 @@ def _rows(*, object_metrics: bool) -> Iterator[tuple[str, ...]]:
     telemetry.follow_election({"request": 0})
     telemetry.follow_requests({("get", "pods"): 1}, {})
     telemetry.record_settings("namespace", "name", Settings(1, 1, Cache(1, 1), Breaker(1, 1, 1, 1, 1), 1))
-    telemetry.record_replicas("namespace", "name", 1, Trial(1, is_work_visible=True))
+    trial = Trial(1, is_work_visible=True, needed_replicas=1)
+    snapshot = Snapshot(Info("uid", Control.RECOMMEND, 1, 1), 1, trial, 1, 1, 1, are_objectives_met=True)
+    telemetry.record_snapshot("namespace", "name", snapshot)
     telemetry.record_problems("namespace", "name", frozenset({ObjectProblem(ProblemKind.THROTTLED, "")}))
     telemetry.record_change("namespace", "name", Change("workload", "reason", inf))
     telemetry.holds([True, False])

@@ -146,15 +146,16 @@ class Prometheus(Startable):
         if not self.takes_samples_while_running:
             self._create_blocks(openmetrics)
         elif self.process.alive:
-            self._write(openmetrics)
+            self.write(remote_write.encode(openmetrics))
         else:  # this server's own flags may require credentials
             with Prometheus(program=tools.OLDER["prometheus"]) as writer:
                 writer.backfill(openmetrics)
                 writer.process.stop()
                 shutil.move(writer.directory / "data", self.directory)
 
-    def _write(self, openmetrics: str) -> None:
-        url, body = f"{self.url}/api/v1/write", remote_write.encode(openmetrics)
+    def write(self, body: bytes) -> None:
+        """Send a request from `remote_write`, if the server `takes_samples_while_running`."""
+        url = f"{self.url}/api/v1/write"
         response = self._http.post(url, data=body, headers=remote_write.HEADERS, timeout=REQUEST_SECONDS)
         if not response.ok:
             raise ValueError(f"Prometheus rejected the samples: {response.text}")

@@ -5,8 +5,11 @@ from __future__ import annotations
 import json
 import re
 import struct
+from collections.abc import Iterable
 from functools import lru_cache
 
+Group = tuple[list[str], list[tuple[int, float]]]
+"""Series that have the same samples. A sample has its time in Unix milliseconds, and its value."""
 HEADERS = {"Content-Type": "application/x-protobuf", "Content-Encoding": "snappy"}
 _SERIES = re.compile(r'([a-zA-Z_:][\w:]*)(?:\{((?:\w+="(?:[^"\\]|\\.)*",?)*)\})?')
 _LABEL = re.compile(r'(\w+)=("(?:[^"\\]|\\.)*")')
@@ -29,7 +32,16 @@ def encode(openmetrics: str) -> bytes:
                 samples.setdefault(series, []).append((int(float(seconds) * 1000), float(value)))
             except ValueError:
                 raise ValueError(f"{line!r} is not a sample with a timestamp.") from None
-    message = b"".join(_field(1, _labels(series) + _samples(points)) for series, points in samples.items())
+    return encode_groups(([series], points) for series, points in samples.items())
+
+
+def encode_groups(groups: Iterable[Group]) -> bytes:
+    """Return the body of a write request. The samples of a group are encoded only once."""
+    fields = []
+    for all_series, points in groups:
+        encoded = _samples(points)
+        fields += [_field(1, _labels(series) + encoded) for series in all_series]
+    message = b"".join(fields)
     # A Snappy block of one literal: the total size, then the tag for a literal with a 4-byte length.
     return _varint(len(message)) + struct.pack("<BI", 63 << 2, len(message) - 1) + message
 

@@ -14,9 +14,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
 
-from benchmarks import adopt, compare
+from benchmarks import adopt
 from benchmarks.baseline import PACKAGES, ROOT, source_of
 from benchmarks.commands import inputs
+from benchmarks.compare import single
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
@@ -143,11 +144,11 @@ def logs(bench: Bench) -> None:
 def cluster(bench: Bench) -> None:
     with ControlPlane() as plane:
         plane.install_crds()
-        plane.apply(compare.OBJECT)
+        plane.apply(single.OBJECT)
         for days, pods in ((1, 20), (10, 200)):
             with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
-                compare.backfill(prometheus, compare.true_counts(days))
-                bench.measure(f"`compare --since={days}d`", *compare.arguments(days, plane, prometheus), is_new=True)
+                single.backfill(plane, prometheus, single.true_counts(days))
+                bench.measure(f"`compare --since={days}d`", *single.arguments(days, plane, prometheus), is_new=True)
                 namespace = f"pods-{pods}"
                 adopt.write_samples(prometheus, namespace, adopt.create_pods(plane, namespace, pods))
                 words = adopt.arguments(plane, prometheus, namespace)

@@ -50,7 +50,7 @@ COMMANDS: Final = {
     "compare": Entry(
         _MIGRATE,
         "comparison.compare",
-        "Compare the recommendations of a dry run with the real replica count, and say whether to switch.",
+        "Show what a dry run would save and whether to switch, or what the switch has saved.",
     ),
     "inject": Entry(
         _MIGRATE,

@@ -1,11 +1,11 @@
-"""Reads the past of one service from Prometheus, with the operator's own queries."""
+"""Reads the past from Prometheus. For the signals of a service, it uses the operator's own queries."""
 
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import ceil, nan
 from statistics import fmean
 from typing import Any, Final, Self
@@ -19,6 +19,7 @@ from agentscaler.signals.client.prometheus import PrometheusClient, QueryRespons
 from agentscaler.signals.client.servers import Server
 from agentscaler.signals.evaluation import distribution
 from agentscaler.signals.history import Past
+from agentscaler.signals.intervals import objects_query, rounded_interval
 from agentscaler.signals.query.plan import plan
 from agentscaler.signals.query.promql import OBJECT, Dialect, tagged
 from agentscaler.signals.query.request import SignalRequest
@@ -54,42 +55,108 @@ def period(server: Server, end: float, seconds: float) -> Period:
     return Period(last - step * max(1, int(seconds // step)), last, step)
 
 
-class Archive:
-    """Queries one server for the past of one service. Use it as a context manager.
+class History:
+    """Queries one server for the past. Use it as a context manager.
 
     Entering it and every query raise `CliError` if the server does not answer.
+    """
+
+    def __init__(self, server: Server) -> None:
+        self.server = server
+        self.remarks: dict[str, None] = {}
+        """The server's warnings about missing data, without duplicates."""
+
+    def __enter__(self) -> Self:
+        """Detect the server's features."""
+        with self._explained():
+            self._client = PrometheusClient(self.server)
+            self._capabilities = capabilities.detect(self._client, time.time(), self.server.timeout_seconds)
+        self._client.exact_time = self._capabilities.exact_time
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._client.close()
+
+    def series(self, promql: str, when: Period) -> Iterator[tuple[Mapping[str, str], dict[int, Any]]]:
+        """Yield the labels of each series of a query, and its values by step. A partial response yields nothing.
+
+        A value is the text of a number, or a native histogram. A series of a long period comes in several parts.
+        """
+        steps = range(when.steps)
+        for first, last in _ranges(when):
+            with self._explained():
+                response = self._client.range(promql, first, last, when.step_seconds, self.server.timeout_seconds)
+            self._note_warning(response)
+            for row in () if response.partial else response.result:
+                points = (*row.get("values", ()), *row.get("histograms", ()))
+                yield row["metric"], {step: value for at, value in points if (step := when.step_ending(at)) in steps}
+
+    def _instant(self, promql: str, at: float) -> QueryResponse:
+        return self._send(lambda client, timeout_seconds: client.instant(promql, at, timeout_seconds))
+
+    def _send(self, call: Callable[[PrometheusClient, float], QueryResponse]) -> QueryResponse:
+        with self._explained():
+            response = call(self._client, self.server.timeout_seconds)
+        self._note_warning(response)
+        return response
+
+    def _note_warning(self, response: QueryResponse) -> None:
+        if response.partial:
+            self.remarks[response.partial] = None
+
+    @contextmanager
+    def _explained(self) -> Iterator[None]:
+        try:
+            yield
+        except QueryError as error:
+            raise CliError(
+                f"Cannot read the history from {self.server.url}: {error}. If the query timed out or its result was "
+                "too large, use a shorter --since."
+            ) from error
+
+
+class Archive(History):
+    """The past of one service.
 
     Args:
-        server: The server to query.
+        server: The server to query. Unless it states a scrape interval, `server` has the detected one after entering.
         request: The service and its metrics.
+        moments: The times at which to detect that interval, until the service has metrics at one. Default: now.
 
     Raises:
         CliError: The object's signal overrides are invalid.
     """
 
-    def __init__(self, server: Server, request: SignalRequest) -> None:
-        self.server = server
+    def __init__(self, server: Server, request: SignalRequest, moments: Sequence[float] = ()) -> None:
+        super().__init__(server)
         self.request = request
+        self._moments = moments
         self._plan = plan(server, PRESETS[request.preset].metrics, [request])
         own = self._plan.own.get(request.overrides)
         if own is not None and own.error is not None:
             raise CliError(str(own.error), exit_code=2)
         self.metrics: Metrics = own.metrics if own is not None else self._plan.preset
         """The metrics of the preset, with the object's overrides."""
-        self.remarks: dict[str, None] = {}
-        """The server's warnings about missing data, without duplicates."""
 
     def __enter__(self) -> Self:
-        """Detect the server's features, and adapt the queries to them."""
-        with self._explained():
-            self._client = PrometheusClient(self.server)
-            found = capabilities.detect(self._client, time.time(), self.server.timeout_seconds)
-        self._client.exact_time = found.exact_time
-        self._plan = plan(self.server, PRESETS[self.request.preset].metrics, [self.request], found)
+        """Adapt the queries to the server's features and to the scrape interval."""
+        super().__enter__()
+        self._adapt_plan()
+        if self.server.scrape_interval_seconds is None:
+            self.server = replace(self.server, scrape_interval_seconds=rounded_interval(self._measured_interval()))
+            self._adapt_plan()
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self._client.close()
+    def _adapt_plan(self) -> None:
+        self._plan = plan(self.server, PRESETS[self.request.preset].metrics, [self.request], self._capabilities)
+
+    def _measured_interval(self) -> float | None:
+        text = self.dialect.narrowed(objects_query(self.metrics, self.dialect), [self.request.namespace])
+        for at in self._moments or [time.time()]:
+            for row in self._instant(text, at).result:
+                if self.is_own(row["metric"]):
+                    return float(row["value"][1])
+        return None
 
     @property
     def dialect(self) -> Dialect:
@@ -110,19 +177,10 @@ class Archive:
         return values
 
     def samples(self, promql: str, when: Period) -> Iterator[tuple[int, Mapping[str, str], Any]]:
-        """Yield the step, the labels and the value of every sample of a query. A partial response yields nothing.
-
-        The value is the text of a number, or a native histogram.
-        """
-        text = self.dialect.narrowed(promql, [self.request.namespace])
-        for first, last in _ranges(when):
-            with self._explained():
-                response = self._client.range(text, first, last, when.step_seconds, self.server.timeout_seconds)
-            self._note_warning(response)
-            for row in () if response.partial else response.result:
-                for at, value in (*row.get("values", ()), *row.get("histograms", ())):
-                    if 0 <= (step := when.step_ending(float(at))) < when.steps:
-                        yield step, row["metric"], value
+        """Yield the step, the labels and the value of every sample of a query in the service's namespace."""
+        for labels, values in self.series(self.dialect.narrowed(promql, [self.request.namespace]), when):
+            for step, value in values.items():
+                yield step, labels, value
 
     def values(self, promql: str, when: Period) -> list[float]:
         """Return the service's value in each step, from an expression of `Dialect.per_object`. Unknown is NaN."""
@@ -146,35 +204,13 @@ class Archive:
         text = self.dialect.narrowed(rows, [self.request.namespace])
         found = []
         for day in range(days):
-            with self._explained():
-                response = self._client.instant(text, when.end - day * length, self.server.timeout_seconds)
-            self._note_warning(response)
+            response = self._instant(text, when.end - day * length)
             if shares := distribution.parse(response.result, self.server.namespace_label).get(self.request.key):
                 found.append(dict(shares))
         if not found:
             return ()
         alike = [each for each in found if each.keys() == found[0].keys()]
         return tuple((bound * metric.scale, fmean(each[bound] for each in alike)) for bound in found[0])
-
-    def _send(self, call: Callable[[PrometheusClient, float], QueryResponse]) -> QueryResponse:
-        with self._explained():
-            response = call(self._client, self.server.timeout_seconds)
-        self._note_warning(response)
-        return response
-
-    def _note_warning(self, response: QueryResponse) -> None:
-        if response.partial:
-            self.remarks[response.partial] = None
-
-    @contextmanager
-    def _explained(self) -> Iterator[None]:
-        try:
-            yield
-        except QueryError as error:
-            raise CliError(
-                f"Cannot read the history from {self.server.url}: {error}. If the query timed out or its result was "
-                "too large, use a shorter --since."
-            ) from error
 
 
 def _ranges(when: Period) -> Iterator[tuple[float, float]]:

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from heapq import nlargest
 from typing import Final
 
-from agentscaler_cli.compare.record import HOUR_SECONDS, Record, Stretch
+from agentscaler_cli.compare.record import Record, Stretch
+from agentscaler_cli.compare.usage import HOUR_SECONDS
 
 LISTED_IN_EACH_DIRECTION: Final = 3
 MAX_AGREEMENT_SECONDS: Final = 300.0

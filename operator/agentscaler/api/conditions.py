@@ -85,6 +85,25 @@ class ConditionType(StrEnum):
     """True when the service has no pods and a request will wake it. Present only for a service that may sleep."""
 
 
+WARNING_STATUS = {
+    ConditionType.STALLED: "True",
+    ConditionType.CONFLICT: "True",
+    ConditionType.BYPASSED: "True",
+    ConditionType.PROVIDER_URL_ASSUMED: "True",
+    ConditionType.METRICS_AVAILABLE: "False",
+    ConditionType.OBJECTIVE_UNREACHABLE: "True",
+    ConditionType.UNEVEN_LOAD: "True",
+    ConditionType.MEMORY_LEAK: "True",
+    ConditionType.QUEUE_SHARED: "False",
+    ConditionType.SESSIONS_AT_RISK: "True",
+    ConditionType.CLIENT_ADDRESSES_HIDDEN: "True",
+    ConditionType.DRAIN_AT_RISK: "True",
+    ConditionType.GATE_THROTTLED: "True",
+    ConditionType.GRACE_PERIOD_TOO_SHORT: "True",
+}
+"""The conditions that report harm, each with its abnormal value. Their transitions are emitted as events."""
+
+
 class Reason(StrEnum):
     """Machine-readable reasons of conditions, decisions and events.
 

@@ -83,7 +83,7 @@ class ScrapeIntervals:
 
     def of(self, request: SignalRequest) -> int:
         """Return the interval, in seconds, from which an object's rate windows and staleness limit follow."""
-        return self._endpoint.server.scrape_interval_seconds or _rounded(self._measured(request))
+        return self._endpoint.server.scrape_interval_seconds or rounded_interval(self._measured(request))
 
     def gap_of(self, request: SignalRequest) -> int:
         """Return the seconds within which an object's next sample is due, even above the supported maximum."""
@@ -92,7 +92,7 @@ class ScrapeIntervals:
     def of_containers(self, namespace: str) -> int:
         """Return the interval of the kubelet's container metrics, which come from a separate job."""
         known = self._kubelet.get(namespace)
-        return self._endpoint.server.scrape_interval_seconds or _rounded(known.seconds if known else None)
+        return self._endpoint.server.scrape_interval_seconds or rounded_interval(known.seconds if known else None)
 
     def advice(self, request: SignalRequest) -> str:
         """Describe the interval in use, for the message about an object whose samples are too old or too sparse."""
@@ -113,7 +113,7 @@ class ScrapeIntervals:
                 f"The detected scrape interval is longer than the supported maximum of {INTERVALS_SECONDS[-1]} s. "
                 f"Set the scrape interval of the job to {DEFAULT_INTERVAL_SECONDS} s."
             )
-        return f"The detected scrape interval is {_rounded(measured)} s or less."
+        return f"The detected scrape interval is {rounded_interval(measured)} s or less."
 
     async def measure(
         self, requests: Sequence[SignalRequest], at: float, timeout_seconds: float, patience_seconds: float | None
@@ -183,7 +183,7 @@ class ScrapeIntervals:
             for key, seconds in self._parsed(namespaces, response).items():
                 if (known := measurements.get(key)) is None:
                     continue
-                if _rounded(seconds) != _rounded(known.seconds):
+                if rounded_interval(seconds) != rounded_interval(known.seconds):
                     message = "Detected a scrape interval of %.0f s for workload %s/%s on Prometheus server %s."
                     _logger.info(message, seconds, *key, dialect.server.name)
                 known.seconds = seconds
@@ -208,7 +208,10 @@ class ScrapeIntervals:
         def take(namespaces: frozenset[str], response: QueryResponse) -> None:
             for (namespace, _), seconds in self._parsed(namespaces, response).items():
                 # The few series of one namespace vary more than the tolerance, and each change regroups its objects.
-                if _rounded(seconds * TOLERANCE) != _rounded(due[namespace].seconds) or due[namespace].seconds is None:
+                if (
+                    rounded_interval(seconds * TOLERANCE) != rounded_interval(due[namespace].seconds)
+                    or due[namespace].seconds is None
+                ):
                     due[namespace].seconds = seconds
 
         members = [request for request in requests if request.namespace in due]
@@ -276,7 +279,8 @@ def _shortest_gap(sample_times: str) -> str:
     return f"min_over_time(({gaps})[{LOOKBACK_SECONDS}s:{step}s])"
 
 
-def _rounded(seconds: float | None) -> int:
+def rounded_interval(seconds: float | None) -> int:
+    """Return the interval to use for a result of `objects_query`, or the default if there is none."""
     if seconds is None:
         return DEFAULT_INTERVAL_SECONDS
     return next((each for each in INTERVALS_SECONDS if seconds <= TOLERANCE * each), INTERVALS_SECONDS[-1])

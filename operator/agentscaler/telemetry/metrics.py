@@ -1,4 +1,4 @@
-"""The operator's own metrics. A healthy, steady object has series only in a dry run, or with `objectMetrics`."""
+"""The operator's own metrics. Without `objectMetrics`, a healthy, steady object has only those of `object_trials`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from agentscaler.kube.client.errors import KubeError
 from agentscaler.telemetry.object_changes import Change, ChangeGauge
 from agentscaler.telemetry.object_metrics import ObjectGauges
 from agentscaler.telemetry.object_problems import ObjectProblem, ProblemGauge
-from agentscaler.telemetry.object_trials import ReplicaGauges, Trial
+from agentscaler.telemetry.object_trials import ReplicaGauges, Snapshot
 
 FAILED_WRITES: Final = (Reason.FORBIDDEN, Reason.WRITE_FAILED)
 """The outcomes of reconciling an object whose writes failed."""
@@ -224,12 +224,12 @@ class Telemetry:
         if self._object_gauges is not None:
             self._object_gauges.put(namespace, name, settings)
 
-    def record_replicas(self, namespace: str, name: str, replicas: int | None, trial: Trial | None) -> None:
-        """Record the replica count of an object in a dry run, or of any object if per-object gauges are enabled."""
-        if replicas is None or (trial is None and self._object_gauges is None):
+    def record_snapshot(self, namespace: str, name: str, snapshot: Snapshot | None) -> None:
+        """Record the values of an object that `agentscaler compare` reads. None ends its series."""
+        if snapshot is None:
             self._replicas.forget(namespace, name)
         else:
-            self._replicas.put(namespace, name, replicas, trial)
+            self._replicas.put(namespace, name, snapshot)
 
     def record_problems(self, namespace: str, name: str, problems: frozenset[ObjectProblem]) -> None:
         """Record the current problems of an object."""

@@ -22,7 +22,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.model.settings import Breaker, Cache, Settings
 from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
 from agentscaler.telemetry.object_metrics import ObjectGauges
-from agentscaler.telemetry.object_trials import ReplicaGauges
+from agentscaler.telemetry.object_trials import REPLICAS, Control, Info, ReplicaGauges, Snapshot
 from agentscaler_cli.access.cluster import Cluster
 from agentscaler_cli.access.trial_recording import recording_warning
 from demo.plan import manifest
@@ -144,6 +144,7 @@ class MonitoredOperator(NamedTuple):
     def query(self, promql: str, namespace: str = NAMESPACE, name: str = "researcher") -> list[Json]:
         """Run a query with the dashboard's variables. Rates get a short window, because there is little history."""
         chosen = {"job": JOB, "namespace": namespace, "name": name, "__rate_interval": "20s", "__range": "1h"}
+        chosen |= {"__interval": "5s", "__interval_ms": "5000"}
         return self.prometheus.query(re.sub(r"\$([a-z_]+)", lambda found: chosen[found[1]], promql))
 
     def values(self, promql: str, namespace: str = NAMESPACE, name: str = "researcher") -> list[float]:
@@ -226,7 +227,7 @@ def stage(cluster: ControlPlane, tmp_path_factory: pytest.TempPathFactory) -> It
         gauges.put(DETAILED, "researcher", Settings(1, 8, Cache(1024, 600), Breaker(50, 10)))
         registry.register(gauges)
         replicas = ReplicaGauges()
-        replicas.put(DETAILED, "researcher", 1, None)
+        replicas.put(DETAILED, "researcher", Snapshot(Info("uid", Control.AUTO, 1, 2), 1))
         registry.register(replicas)
         exporter, _ = start_http_server(0, "127.0.0.1", registry)
         stack.callback(exporter.server_close)
@@ -299,12 +300,12 @@ def test_every_dashboard_query_returns_data_with_default_values(
 @pytest.mark.parametrize(("title", "promql"), queries(collapsed=True), ids=slug)
 def test_the_collapsed_row_needs_object_metrics(stage: MonitoredOperator, title: str, promql: str) -> None:
     stage.until(lambda: stage.values(promql, DETAILED), f"data for {title}: {promql}")
-    assert stage.values(promql) == []
+    assert stage.values(promql) == [] or promql.startswith(f"{REPLICAS}{{"), "only the replicas are always exported"
 
 
 def test_dashboard_variables_offer_the_service(stage: MonitoredOperator) -> None:
     variables = [each for each in dashboard.render()["templating"]["list"] if each["type"] == "query"]
-    expected = {"namespace": {NAMESPACE, DETAILED}, "name": {"researcher", "trial", "blind"}, "job": {JOB}}
+    expected = {"namespace": {NAMESPACE, DETAILED}, "name": {"researcher", "contested", "trial", "blind"}, "job": {JOB}}
     stage.until(lambda: {each["name"]: stage.options(each) for each in variables} == expected, f"options {expected}")
 
 

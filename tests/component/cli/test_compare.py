@@ -1,4 +1,4 @@
-"""`agentscaler compare` with a real API server, Prometheus and Helm, and with the operator's own record."""
+"""`agentscaler compare` with a real API server and Prometheus, and with the operator's own record."""
 
 from __future__ import annotations
 
@@ -14,15 +14,26 @@ from typing import Any
 import pytest
 from typer.testing import Result
 
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
+from agentscaler.telemetry.object_trials import (
+    INFO,
+    INFO_LABELS,
+    OBJECTIVES_MET,
+    POD_BYTES,
+    POD_CORES,
+    RECOMMENDED_REPLICAS,
+    REPLICAS,
+    RUN_RATE,
+    WORK_VISIBLE,
+)
+from benchmarks.compare import fleet
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.process import Process, free_port, wait_until
 from harness.prometheus import Prometheus, backfilled
-from harness.user_chart import NAME, Release
-from tests.support.cli.invocation import PATH, invoke
+from tests.support.cli.invocation import invoke
 from tests.support.signals.stage import StagedSeries, pod_name
 
+NAME = "support"
 NAMESPACE = "dry-runs"
 HOUR = 3600
 RENAMED_LABELS = {"namespace": "agentscaler-system", "exported_namespace": NAMESPACE}
@@ -36,48 +47,80 @@ def counts(ago: float) -> tuple[int, int]:
     return (6, 3) if HOUR < ago <= 3 * HOUR else (4, 4)
 
 
-def add_operator(stage: StagedSeries, labels: dict[str, str], first: float, last: float) -> None:
-    """Add what one pod of the operator has exported between two times before now."""
+def add_operator(stage: StagedSeries, labels: dict[str, str], uid: str | None, first: float, last: float) -> None:
+    """Add what one pod of the operator has exported between two times before now. Release 0.8.0 has no UID."""
     stage.series(REPLICAS, labels, lambda offset: counts(first - offset)[0], first=first, last=last)
     stage.series(RECOMMENDED_REPLICAS, labels, lambda offset: counts(first - offset)[1], first=first, last=last)
     stage.gauge(WORK_VISIBLE, 1, labels, first=first, last=last)
+    if uid is not None:
+        stage.gauge(INFO, 1, labels | info_labels(uid, "Recommend"), first=first, last=last)
+
+
+def info_labels(uid: str, mode: str) -> dict[str, str]:
+    return dict(zip(INFO_LABELS, (uid, mode, "1", "10"), strict=True))
+
+
+def add_switch(stage: StagedSeries, uid: str) -> None:
+    """Add a service that has gone from 10 pods to 6 two hours ago. Its HPA stayed for the ten minutes before that."""
+    labels = {"namespace": NAMESPACE, "name": "switched"}
+    whole = {"first": 8 * HOUR, "last": -HOUR}
+    modes = {
+        "Recommend": (8 * HOUR, 2 * HOUR + 630),
+        "Conflict": (2 * HOUR + 600, 2 * HOUR + 30),
+        "Auto": (2 * HOUR, -HOUR),
+    }
+    for mode, (first, last) in modes.items():
+        stage.gauge(INFO, 1, labels | info_labels(uid, mode), first=first, last=last)
+    stage.series(REPLICAS, labels, lambda offset: 10 if offset < 6 * HOUR else 6, **whole)
+    stage.series(OBJECTIVES_MET, labels, lambda offset: int(not 4 * HOUR < offset <= 5 * HOUR), **whole)
+    for metric, value in {POD_CORES: 0.5, POD_BYTES: 2 * 2**30, RUN_RATE: 2}.items():
+        stage.gauge(metric, value, labels, **whole)
 
 
 @pytest.fixture(scope="module")
 def server(cluster: ControlPlane) -> Iterator[Prometheus]:
     """Eight hours of a dry run, with a restart, a gap of 30 minutes, and two operator replicas during two hours."""
     cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}).raise_for_status()
+    names = (NAME, "renamed", "unrecorded", "twin", "old", "old-twin", "bounded")
+    uids = {name: start_dry_run(cluster, name) for name in names}
     stage = StagedSeries(int(time.time()))
     stage.step_seconds = 30
+
+    def add(name: str, uid: str | None, first: float, last: float = -HOUR, **labels: str) -> None:
+        add_operator(stage, {"namespace": NAMESPACE, "name": name, **labels}, uid, first, last)
+
     lives = {"a": (8 * HOUR, 7 * HOUR), "b": (6.5 * HOUR, 2 * HOUR), "c": (4 * HOUR + 7, HOUR), "d": (HOUR - 45, -HOUR)}
     for pod, (first, last) in lives.items():
-        add_operator(stage, {"namespace": NAMESPACE, "name": NAME, "pod": pod}, first, last)
-    add_operator(stage, {"namespace": "other", "name": NAME, "pod": "a"}, 7 * HOUR, 6.5 * HOUR)
-    add_operator(stage, {**RENAMED_LABELS, "name": "renamed", "pod": "d"}, HOUR / 2, -HOUR)
-    stage.agent(pod_name(NAME), NAMESPACE, errors=0.1, first=5.6 * HOUR, last=4.9 * HOUR)
-    stage.agent(pod_name(NAME, number=1), NAMESPACE, errors=0.0, first=3.1 * HOUR, last=0.9 * HOUR)
-    for name in (NAME, "renamed", "unrecorded"):
-        start_dry_run(cluster, name)
+        add(NAME, uids[NAME], first, last, pod=pod)
+    add(NAME, None, 7 * HOUR, 6.5 * HOUR, namespace="other")
+    add("renamed", uids["renamed"], HOUR / 2, **RENAMED_LABELS)
+    add("bounded", uids["bounded"], 8 * HOUR)
+    add("twin", uids["twin"], HOUR / 2, cluster="here")
+    add("twin", "another-uid", 8 * HOUR, cluster="there")
+    add("old", None, 4 * HOUR)
+    for where in ("here", "there"):
+        add("old-twin", None, 4 * HOUR, cluster=where)
+    add_switch(stage, start_dry_run(cluster, "switched", mode="Auto"))
+    stage.step_seconds = 60  # The default of Prometheus. The command has to detect it.
+    stage.agent(pod_name(NAME), NAMESPACE, errors=0.1, first=5.7 * HOUR, last=4.9 * HOUR)
+    stage.agent(pod_name(NAME, number=1), NAMESPACE, errors=0.0, first=3.2 * HOUR, last=0.9 * HOUR)
     with backfilled(stage.text) as running:
         yield running
 
 
-def start_dry_run(cluster: ControlPlane, name: str) -> None:
-    """Create an object with the status of a healthy service."""
+def start_dry_run(cluster: ControlPlane, name: str, **replicas: object) -> str:
+    """Create an object with the status of a healthy service, and return its UID."""
     spec = {
         "scaleTargetRef": {"name": name},
         "framework": "generic",
         "objectives": {"latency": {"quantile": "0.5", "targetMilliseconds": 30_000}},
-        "tuning": {"replicas": {"mode": "Recommend"}},
+        "tuning": {"replicas": {"mode": "Recommend", **replicas}},
     }
-    metadata = {"name": name, "namespace": NAMESPACE}
+    metadata = {"name": name, "namespace": NAMESPACE, "labels": {"dry-run": name}}
     cluster.apply(
         {"apiVersion": "agentscaler.dev/v1alpha1", "kind": "AgentDeployment", "metadata": metadata, "spec": spec}
     )
-    fresh = {"type": "MetricsAvailable", "status": "True", "reason": "SignalsFresh", "message": "Up to date."}
-    status = {"status": {"conditions": [{**fresh, "lastTransitionTime": "2026-01-01T00:00:00Z"}]}}
-    path = f"{PATH.format(NAMESPACE)}/{name}/status"
-    cluster.request("PATCH", path, status, "application/merge-patch+json").raise_for_status()
+    return str(fleet.report_conditions(cluster, NAMESPACE, name)["metadata"]["uid"])
 
 
 def compare(cluster: ControlPlane, url: str, *arguments: str, name: str = NAME, namespace: str = NAMESPACE) -> Result:
@@ -106,7 +149,9 @@ def test_text_and_report_show_the_differences_and_their_limits(
 ) -> None:
     report = tmp_path / "report.html"
     result = compare(cluster, server.url, "--since=8h", f"--report={report}")
-    assert result.stdout.endswith("ready to switch\n"), result.output
+    *_, verdict, next_step = result.stdout.splitlines()
+    assert verdict == "Result: ready to switch", result.output
+    assert f"agentscaler status {NAME} --namespace {NAMESPACE}" in next_step
     html = report.read_text()
     for words in ("12 % (missed)", "cannot show what fewer or more pods", "less than a day cannot show"):
         assert words in result.stdout
@@ -118,7 +163,11 @@ def test_text_and_report_show_the_differences_and_their_limits(
 
 @pytest.mark.parametrize(
     ("name", "since", "remedy"),
-    [(NAME, "7d", "Let the dry run continue for at least 6 days."), ("unrecorded", "1h", "podMonitor.enabled")],
+    [
+        (NAME, "7d", "With a sufficient retention, let the dry run continue for at least 6 days."),
+        ("renamed", "4h", "Let the dry run continue for at least 3 hours."),
+        ("unrecorded", "1h", "podMonitor.enabled"),
+    ],
 )
 def test_too_little_record_is_not_ready(
     cluster: ControlPlane, server: Prometheus, name: str, since: str, remedy: str
@@ -152,29 +201,67 @@ def test_an_error_has_another_exit_code_than_a_refusal(
         assert words in result.stderr
 
 
-@pytest.mark.parametrize("helm", ["helm3", pytest.param("helm", marks=pytest.mark.full)])
-def test_a_chart_that_sets_replicas_is_not_ready_until_the_handover(
-    cluster: ControlPlane, server: Prometheus, tmp_path: Path, helm: str
+def test_another_clusters_record_does_not_count(cluster: ControlPlane, server: Prometheus) -> None:
+    answer = json.loads(compare(cluster, server.url, "--since=8h", "--output=json", name="twin").stdout)
+    assert [each["need"] for each in answer["missing"]] == ["enough time"]
+    assert answer["seconds"]["compared"] == pytest.approx(HOUR / 2, abs=300)
+
+
+def test_a_record_of_release_0_8_counts_unless_it_spans_clusters(
+    cluster: ControlPlane, server: Prometheus, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    release = Release(helm, tmp_path, cluster.kubeconfig, NAMESPACE)
-    with ExitStack() as cleanup:
-        # Helm 3 owns the default of `replicas` here, although the chart does not set the field.
-        release.deploy("--set=autoscaling.enabled=true")
-        cleanup.callback(release.helm, "uninstall", NAME)
-        with_autoscaler = compare(cluster, server.url, "--since=1h")
-        assert with_autoscaler.exit_code == 0, with_autoscaler.output
-        assert f"leave autoscaling on in the values of Helm release {NAME}" in with_autoscaler.stdout
+    assert compare(cluster, server.url, "--since=4h", name="old").exit_code == 1, "it is older than the object"
+    # No API server lets a client choose the creation time.
+    monkeypatch.setattr("agentscaler_cli.subcommands.comparison.judge.unix", lambda _: 0.0)
+    assert compare(cluster, server.url, "--since=4h", name="old").exit_code == 0
+    refused = compare(cluster, server.url, "--since=4h", name="old-twin")
+    assert (refused.exit_code, "several clusters" in refused.stdout) == (1, True)
+    settings = tmp_path / "operator.yaml"
+    settings.write_text("prometheus: {main: {url: 'http://127.0.0.1:1', matchers: {cluster: here}}}")
+    selected = compare(cluster, server.url, "--since=4h", f"--config={settings}", name="old-twin")
+    assert selected.exit_code == 0, selected.output
 
-        release.deploy("--set=autoscaling.enabled=false")
-        # An autoscaler takes the field over, so that `managedFields` no longer shows the chart.
-        cluster.kubectl("scale", f"deployment/{NAME}", "--replicas=2", f"--namespace={NAMESPACE}")
-        with_replicas = compare(cluster, server.url, "--since=1h")
-        assert with_replicas.exit_code == 1, with_replicas.output
-        assert f"The chart of Helm release {NAME} sets replicas" in with_replicas.stdout
 
-        _, *handover = with_replicas.stdout.split("Run `")[1].split("`")[0].split()
-        assert invoke(cluster, *handover).exit_code == 0
-        assert compare(cluster, server.url, "--since=1h").exit_code == 0
+def test_the_record_under_other_bounds_counts_only_if_they_did_not_matter(
+    cluster: ControlPlane, server: Prometheus
+) -> None:
+    for maximum, exit_code in ((9, 0), (3, 1)):
+        start_dry_run(cluster, "bounded", max=maximum)
+        result = compare(cluster, server.url, "--since=8h", name="bounded")
+        assert result.exit_code == exit_code, result.output
+    assert "present bounds" in result.stdout
+
+
+def test_after_the_switch_both_periods_are_shown(cluster: ControlPlane, server: Prometheus, tmp_path: Path) -> None:
+    report = tmp_path / "report.html"
+    text = compare(cluster, server.url, "--since=4h", f"--report={report}", name="switched").stdout
+    assert "do not switch" not in text
+    assert "the service has saved" in text.splitlines()[-1]
+    assert f"{NAMESPACE}/switched" in report.read_text()
+    switch = json.loads(compare(cluster, server.url, "--since=4h", "-ojson", name="switched").stdout)["switch"]
+    hours = switch["after"]["recordedHours"]
+    assert (switch["before"]["recordedHours"], hours) == pytest.approx((4, 2), rel=0.1)
+    expected = {"podHours": 4 * hours, "coreHours": 2 * hours, "gibibyteHours": 8 * hours}
+    assert switch["saved"] == pytest.approx(expected, rel=0.01)
+    assert switch["after"]["usedPerThousandRuns"]["podHours"] == pytest.approx(6 / 7.2, rel=0.01)
+    assert (switch["before"]["objectivesMetRatio"], switch["load"]) == (pytest.approx(0.75, rel=0.01), "similar")
+
+
+def test_one_failing_service_does_not_stop_the_others(cluster: ControlPlane, server: Prometheus) -> None:
+    result = compare(cluster, server.url, "absent", "switched", "unrecorded", "--since=8h")
+    assert result.exit_code == 2
+    assert "absent not found" in result.stderr
+    rows = {line.split()[0]: line for line in result.stdout.splitlines() if line.startswith(NAMESPACE)}
+    assert rows.keys() == {f"{NAMESPACE}/{name}" for name in (NAME, "switched", "unrecorded")}
+    assert rows[f"{NAMESPACE}/unrecorded"].endswith("not counted: needs enough time")
+
+
+def test_a_selector_gives_the_exit_code_of_its_services(cluster: ControlPlane, server: Prometheus) -> None:
+    for names, exit_code in ((f"{NAME},switched", 0), (f"{NAME},unrecorded", 1), ("none", 2)):
+        result = invoke(
+            cluster, "compare", "-A", "-l", f"dry-run in ({names})", "--since=8h", "--prometheus", server.url
+        )
+        assert result.exit_code == exit_code, result.output
 
 
 REQUESTS = {

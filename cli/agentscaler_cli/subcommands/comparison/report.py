@@ -1,4 +1,4 @@
-"""The HTML report of `agentscaler compare`. It is a module of its own because it needs the optional extra."""
+"""The HTML report of one dry run. It is a module of its own because it needs the optional extra."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from agentscaler_cli.compare.result import Result
 from agentscaler_cli.simulate.report import page
 from agentscaler_cli.simulate.report.plot import COLOURS, GREY_BAND, Figure, band, line, panels, sign
 from agentscaler_cli.subcommands.comparison import output
+from agentscaler_cli.subcommands.comparison.figures import Rows
 from agentscaler_cli.terminal.output_files import write
 
 _UNSEEN_BAND: Final = "rgba(230,159,0,0.25)"
@@ -43,6 +44,7 @@ def _parts(result: Result) -> Iterator[str]:
         yield page.figure(_plot(result))
         yield _table(output.pod_hours(record))
         yield page.note(output.balance(record))
+        yield from map(page.note, output.expectation(result))
     if result.differences:
         yield page.heading(output.DIFFERENCES)
         yield page.note(output.objectives(result))
@@ -50,7 +52,7 @@ def _parts(result: Result) -> Iterator[str]:
     yield from map(page.note, result.notes())
 
 
-def _table(rows: output.Rows) -> str:
+def _table(rows: Rows) -> str:
     return page.table(rows.titles, ([page.Cell(cell, output.is_miss(cell)) for cell in row] for row in rows.cells))
 
 

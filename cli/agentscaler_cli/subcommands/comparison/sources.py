@@ -1,80 +1,158 @@
-"""Reads what `agentscaler compare` judges: the record, the latency and the errors, and the live objects."""
+"""Reads from Prometheus what `agentscaler compare` judges: the operator's record, the latency and the errors."""
 
 from __future__ import annotations
 
-from array import array
-from collections.abc import Iterator
-from math import ceil, isfinite, nan
-from typing import Final
+from collections import defaultdict
+from collections.abc import Collection, Iterator, Mapping
+from itertools import repeat
+from math import ceil
+from typing import Final, NamedTuple
 
 from agentscaler.core.model.policy import Objectives
 from agentscaler.core.model.runs import quick_seconds
-from agentscaler.files.manifest_objects import Body, at, helm_release
-from agentscaler.kube.client.errors import Forbidden, KubeError, NotFound
-from agentscaler.kube.client.paths import DEPLOYMENTS
-from agentscaler.kube.watch.store import project
-from agentscaler.kube.workloads.discovery import resource_of
-from agentscaler.kube.workloads.reference import WorkloadRef
+from agentscaler.signals.client.servers import REPLICA_LABELS
 from agentscaler.signals.query.promql import as_label, quote
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
-from agentscaler_cli.access.archive import Archive, Period
-from agentscaler_cli.access.cluster import Cluster, cli_error
+from agentscaler.telemetry import object_trials as metrics
+from agentscaler_cli.access.archive import Archive, History, Period
 from agentscaler_cli.access.outcomes import read_outcomes
-from agentscaler_cli.access.service import Service
 from agentscaler_cli.compare.differences import Difference
-from agentscaler_cli.compare.manifests import replicas_source
 from agentscaler_cli.compare.objectives import DEFAULT_QUANTILE, judge_errors, judge_latency
-from agentscaler_cli.compare.readiness import Present
-from agentscaler_cli.compare.record import MAX_PAUSE_SECONDS, Finding, Record, Scrape, record_of
+from agentscaler_cli.compare.readings import MAX_PAUSE_SECONDS, Own, Reading, Source, own_readings
 from agentscaler_cli.compare.result import JudgedDifference
+from agentscaler_cli.compare.switch import switched_at
+from agentscaler_cli.compare.usage import DAY_SECONDS
 
-STEP_SECONDS: Final = 15
-"""The resolution of the record. An HPA changes the count at most this often."""
+FINEST_STEP_SECONDS: Final = 15
+"""An HPA changes the count at most this often."""
+STEPS_SECONDS: Final = (FINEST_STEP_SECONDS, 30, 60, 120, 300, 600, 1800, 3600)
+MAX_DRY_RUN_STEPS: Final = 6000
+"""A day gets steps of 15 s, and a week of two minutes."""
+MAX_TOTALS_STEPS: Final = 1200
+"""Totals need no detail, because each of their steps is a mean."""
+LONGEST_SECONDS: Final = 90 * DAY_SECONDS
+"""How far back a switch is looked for."""
+_RETENTION_STEPS: Final = 100
+_IN_READING: Final = (
+    metrics.REPLICAS,
+    metrics.RECOMMENDED_REPLICAS,
+    metrics.NEEDED_REPLICAS,
+    metrics.WORK_VISIBLE,
+    metrics.OBJECTIVES_MET,
+    metrics.POD_CORES,
+    metrics.POD_BYTES,
+    metrics.RUN_RATE,
+)
+"""The metrics in the order of the fields of `Reading`."""
+_OF_DRY_RUN: Final = frozenset(_IN_READING) - {metrics.RUN_RATE}
+_OF_TOTALS: Final = frozenset(_IN_READING) - {
+    metrics.RECOMMENDED_REPLICAS,
+    metrics.NEEDED_REPLICAS,
+    metrics.WORK_VISIBLE,
+}
+_NOT_OF_TARGET: Final = frozenset({"__name__", *metrics.INFO_LABELS, *REPLICA_LABELS})
+
+_Target = frozenset[tuple[str, str]]
 
 
-def read_record(archive: Archive, of: Service, now: float, seconds: float) -> Record:
-    """Read the record of the period that ends with the last whole step.
+class Identity(NamedTuple):
+    """An AgentDeployment."""
 
-    Raises:
-        CliError: A query failed.
-    """
-    end = now - now % STEP_SECONDS
-    start = end - STEP_SECONDS * ceil(seconds / STEP_SECONDS)
-    # The last scrape before the period tells how it began.
-    when = Period(start - MAX_PAUSE_SECONDS, end, STEP_SECONDS)
-    return record_of(_scrapes(archive, of, when), start, end, STEP_SECONDS)
+    namespace: str
+    name: str
+    uid: str
+    created_at: float
 
 
-def _scrapes(archive: Archive, of: Service, when: Period) -> Iterator[Scrape]:
-    # Two replicas of the operator can both export an object while the leader changes. The cautious value counts.
-    visible = _scraped_values(archive, of, when, "min", WORK_VISIBLE)
-    actual = _scraped_values(archive, of, when, "max", REPLICAS)
-    recommended = _scraped_values(archive, of, when, "max", RECOMMENDED_REPLICAS)
-    for step in range(when.steps):
-        if isfinite(visible[step]) and isfinite(actual[step]):
-            count = int(recommended[step]) if isfinite(recommended[step]) else None
-            finding = Finding(int(actual[step]), count, is_work_visible=visible[step] == 1)
-            yield Scrape(when.start + step * when.step_seconds, finding)
+def steps_until(end: float, seconds: float, max_steps: int) -> Period:
+    """Return a period of at least this length, with the finest steps of which there are not too many."""
+    step_seconds = next((each for each in STEPS_SECONDS if seconds <= each * max_steps), STEPS_SECONDS[-1])
+    return Period(end - step_seconds * ceil(seconds / step_seconds), end, step_seconds)
 
 
-def _scraped_values(archive: Archive, of: Service, when: Period, aggregation: str, metric: str) -> array[float]:
-    """Return the value that was scraped within each step, or NaN.
+def read_dry_run(history: History, of: Identity, when: Period) -> Own:
+    """Read the last scrape of each step.
 
     A plain selector would repeat the last value of a stopped operator for five minutes, beside that of its successor.
     """
+    window_seconds = min(when.step_seconds, MAX_PAUSE_SECONDS)
+    return _read(history, of, when, _OF_DRY_RUN, function="last_over_time", window=window_seconds)
+
+
+def read_means(history: History, of: Identity, when: Period) -> Own:
+    """Read the mean of each step."""
+    return _read(history, of, when, _OF_TOTALS, function="avg_over_time", window=when.step_seconds)
+
+
+def read_switch(history: History, of: Identity, now: float) -> float | None:
+    """Return since when the operator sets the count, or None if it does not."""
+
+    def first_step_in_auto(when: Period) -> float | None:
+        promql = _over_time(history, of, metrics.INFO, "last_over_time", when.step_seconds)
+        controls = [
+            (when.start + step * when.step_seconds, info.control)
+            for labels, values in history.series(promql, when)
+            if (info := _info(labels)).uid == of.uid
+            for step in values
+        ]
+        return switched_at(controls)
+
+    coarse = steps_until(now, LONGEST_SECONDS, MAX_TOTALS_STEPS)
+    if (roughly := first_step_in_auto(coarse)) is None:
+        return None
+    return first_step_in_auto(Period(roughly, roughly + coarse.step_seconds, FINEST_STEP_SECONDS))
+
+
+def read_retention(history: History, start: float, end: float) -> float | None:
+    """Return for how long the server has data of any target. None if that is the whole period, or unknown."""
+    step_seconds = ceil((end - start) / _RETENTION_STEPS)
+    sparse = Period(end - _RETENTION_STEPS * step_seconds, end, step_seconds)
+    matchers = ",".join(_server_matchers(history))
+    signs = " or ".join(f"count({metric}{{{matchers}}})" for metric in ("up", metrics.REPLICAS))
+    first_step = min((step for _, values in history.series(signs, sparse) for step in values), default=0)
+    return (_RETENTION_STEPS - first_step - 1) * step_seconds if first_step else None
+
+
+def _read(history: History, of: Identity, when: Period, wanted: Collection[str], *, function: str, window: int) -> Own:
+    infos: dict[_Target, dict[int, metrics.Info]] = defaultdict(dict)
+    found = history.series(_over_time(history, of, metrics.INFO, "last_over_time", window), when)
+    # In the step in which the spec changes, the later spec counts.
+    for labels, values in sorted(found, key=lambda each: min(each[1], default=0)):
+        infos[_target(labels)].update(zip(values, repeat(_info(labels))))
+    columns: dict[_Target, dict[str, dict[int, float]]] = defaultdict(lambda: {each: {} for each in _IN_READING})
+    for metric in wanted:
+        for labels, values in history.series(_over_time(history, of, metric, function, window), when):
+            columns[_target(labels)][metric].update(zip(values, map(float, values.values()), strict=True))
+    sources = [Source(dict(target), _readings(infos[target], each, when)) for target, each in columns.items()]
+    return own_readings(sources, of.uid, of.created_at, when.step_seconds)
+
+
+def _readings(infos: Mapping[int, metrics.Info], columns: dict[str, dict[int, float]], when: Period) -> list[Reading]:
+    steps = sorted(columns[metrics.REPLICAS])
+    times = (when.start + step * when.step_seconds for step in steps)
+    fields = (map(column.get, steps) for column in (infos, *columns.values()))
+    return list(map(Reading._make, zip(times, *fields, strict=True)))
+
+
+def _target(labels: Mapping[str, str]) -> _Target:
+    return frozenset(each for each in labels.items() if each[0] not in _NOT_OF_TARGET)
+
+
+def _info(labels: Mapping[str, str]) -> metrics.Info:
+    uid, control, minimum, maximum = (labels.get(each, "") for each in metrics.INFO_LABELS)
+    return metrics.Info(uid, control, int(minimum or 0), int(maximum or 0))
+
+
+def _over_time(history: History, of: Identity, metric: str, function: str, window_seconds: int) -> str:
     namespace = quote(of.namespace)
-    common = [
-        f"name={quote(of.name)}",
-        *(f"{as_label(name)}={quote(value)}" for name, value in archive.server.matchers),
-    ]
+    common = [f"name={quote(of.name)}", *_server_matchers(history)]
     # A scrape job without `honor_labels` renames the object's namespace label.
     spellings = (f'namespace={namespace},exported_namespace=""', f"exported_namespace={namespace}")
     selectors = (f"{metric}{{{','.join([spelling, *common])}}}" for spelling in spellings)
-    scraped = " or ".join(f"last_over_time({selector}[{when.step_seconds}s])" for selector in selectors)
-    values = array("d", [nan]) * when.steps
-    for step, _, value in archive.samples(f"{aggregation}({scraped})", when):
-        values[step] = float(value)
-    return values
+    return " or ".join(f"{function}({selector}[{window_seconds}s])" for selector in selectors)
+
+
+def _server_matchers(history: History) -> Iterator[str]:
+    return (f"{as_label(name)}={quote(value)}" for name, value in history.server.matchers)
 
 
 def read_clients(archive: Archive, objectives: Objectives, difference: Difference) -> JudgedDifference:
@@ -96,48 +174,3 @@ def read_clients(archive: Archive, objectives: Objectives, difference: Differenc
         judge_latency(latency_seconds, bounds, objective, is_work_visible=is_work_visible),
         judge_errors(outcomes.error_ratio(None, quick), objectives.error_ratio, is_work_visible=is_work_visible),
     )
-
-
-def read_present(cluster: Cluster, of: Service) -> Present:
-    """Read the object's status, and find out who sets the `replicas` of its workload.
-
-    Raises:
-        CliError: The API server refused a request or did not respond.
-    """
-    body = cluster.get(of.namespace, of.name)
-    target = project(body).target
-    try:
-        workload = _workload(cluster, of.namespace, target)
-        helm_revision = _deployed_revision(cluster, workload)
-    except KubeError as error:
-        raise cli_error(error) from error
-    return Present(
-        mode=of.policy.replicas.mode,
-        status=body.get("status") or {},
-        workload=f"{target.kind.lower()}/{target.name}",
-        namespace=of.namespace,
-        helm_release=helm_release(workload),
-        replicas_source=replicas_source(workload, helm_revision),
-    )
-
-
-def _workload(cluster: Cluster, namespace: str, target: WorkloadRef) -> Body:
-    """Return the workload. One that does not exist is empty, and the status reports that."""
-    try:
-        resource = DEPLOYMENTS if target.is_deployment else resource_of(target, cluster.raw(target.discovery_path))
-        return cluster.raw(resource.path(namespace, target.name))
-    except NotFound:
-        return {}
-
-
-def _deployed_revision(cluster: Cluster, workload: Body) -> str | None:
-    """Return what Helm has stored about the deployed revision, or None if there is none or the user may not read it."""
-    release = helm_release(workload)
-    if release is None:
-        return None
-    path = f"/api/v1/namespaces/{workload['metadata']['namespace']}/secrets"
-    try:
-        secrets = cluster.raw(path, {"labelSelector": f"owner=helm,name={release},status=deployed"})["items"]
-    except Forbidden:
-        return None
-    return next((at(secret, "data", "release") for secret in secrets), None)

@@ -74,8 +74,9 @@ def run(
     """
     writable(json_file, report)
     policies = _policies(of, changed)
-    when = period(where, end, seconds)
-    with Archive(where, signal_request(of)) as archive, bar(1) as shown:
+    moments = [end - share * seconds for share in (0, 0.25, 0.5, 0.75)]
+    with Archive(where, signal_request(of), moments) as archive, bar(1) as shown:
+        when = period(archive.server, end, seconds)
         shown.describe("history")
         outcomes = read_outcomes(archive, when, whole_runs=True)
         history = read_history(archive, outcomes)
@@ -88,7 +89,7 @@ def run(
             f"--since that is {requests / limits.MAX_REQUESTS:.1f} times shorter.",
             exit_code=2,
         )
-    base = replace(base, scrape_seconds=float(where.interval_seconds))
+    base = replace(base, scrape_seconds=float(archive.server.interval_seconds))
     capacities = _capacities(history, missed_latency(outcomes, of.policy.objectives.latency), policies)
     setups = (setup(of, history, outcomes, spans, capacity=each, base=base) for each in capacities)
     interpreted = is_interpreted(history, spans, seeds * len(policies) + 1)

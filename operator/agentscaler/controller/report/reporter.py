@@ -10,7 +10,7 @@ from agentscaler.controller.report.leftover_gates import LeftoverGates
 from agentscaler.controller.report.problems import problems_of
 from agentscaler.controller.report.status_writer import StatusWriter
 from agentscaler.controller.report.totals import Totals
-from agentscaler.controller.report.trials import trial_of
+from agentscaler.controller.report.trials import snapshot_of
 from agentscaler.controller.status.facts import Event, Inputs, Outcome
 from agentscaler.controller.tracked_object import TrackedObject
 from agentscaler.core.model.decision import Decision
@@ -63,7 +63,7 @@ class Reporter:
         problems = problems_of(inputs)
         self._telemetry.record_problems(record.namespace, record.name, problems)
         tracked.has_problems = any(problem.kind not in _ALLOW_A_REST for problem in problems)
-        self._telemetry.record_replicas(record.namespace, record.name, outcome.replicas, trial_of(inputs))
+        self._telemetry.record_snapshot(record.namespace, record.name, snapshot_of(inputs, outcome.replicas))
         if decision is not None:
             self._telemetry.record_settings(record.namespace, record.name, decision.settings)
         if decision is not None and inputs.is_new_decision:

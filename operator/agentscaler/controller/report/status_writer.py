@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from agentscaler.api.conditions import ConditionType, Reason
+from agentscaler.api.conditions import WARNING_STATUS, ConditionType, Reason
 from agentscaler.controller.status import conditions, document
 from agentscaler.controller.status.facts import Event, Inputs, Outcome
 from agentscaler.controller.write_progress import StatusProgress
@@ -17,24 +17,6 @@ from agentscaler.kube.manifests.owned_objects import STATUS_MANAGER, Body
 from agentscaler.kube.watch.store import Store
 from agentscaler.signals.evaluation.continuity import lacks_response
 from agentscaler.stored import stored_state
-
-# Conditions whose transitions are emitted as events, each with its abnormal value.
-WARNING_STATUS = {
-    ConditionType.STALLED: "True",
-    ConditionType.CONFLICT: "True",
-    ConditionType.BYPASSED: "True",
-    ConditionType.PROVIDER_URL_ASSUMED: "True",
-    ConditionType.METRICS_AVAILABLE: "False",
-    ConditionType.OBJECTIVE_UNREACHABLE: "True",
-    ConditionType.UNEVEN_LOAD: "True",
-    ConditionType.MEMORY_LEAK: "True",
-    ConditionType.QUEUE_SHARED: "False",
-    ConditionType.SESSIONS_AT_RISK: "True",
-    ConditionType.CLIENT_ADDRESSES_HIDDEN: "True",
-    ConditionType.DRAIN_AT_RISK: "True",
-    ConditionType.GATE_THROTTLED: "True",
-    ConditionType.GRACE_PERIOD_TOO_SHORT: "True",
-}
 
 SAVE_SECONDS = 3600.0
 """Learned state alone causes a write only this often."""

@@ -78,6 +78,7 @@ def template_of(template: Body, *, inferred: bool = False, workers: str | None =
         containers=tuple(container["name"] for container in containers),
         limits=MappingProxyType({container["name"]: limits(container, pod_spec) for container in containers}),
         requests=MappingProxyType({container["name"]: _requests(container) for container in containers}),
+        pod_requests=_pod_requests(pod_spec),
         images=MappingProxyType({container["name"]: container.get("image") or "" for container in containers}),
         mounts=frozenset(_mounts(containers)),
         volumes=frozenset(_volumes(pod_spec)),
@@ -227,6 +228,16 @@ def limits(container: Body, *others: Body) -> Limits:
 def _requests(container: Body) -> Limits:
     resources = container.get("resources") or {}
     return _amounts({**(resources.get("limits") or {}), **(resources.get("requests") or {})})
+
+
+def _pod_requests(pod_spec: Body) -> Limits:
+    sidecars = (each for each in pod_spec.get("initContainers") or () if each.get("restartPolicy") == "Always")
+    parts = [_requests(each) for each in (*(pod_spec.get("containers") or ()), *sidecars)]
+    of_pod = _amounts((pod_spec.get("resources") or {}).get("requests") or {})
+    return Limits(
+        of_pod.memory_bytes or sum(each.memory_bytes or 0 for each in parts),
+        of_pod.cpu_cores or sum(each.cpu_cores or 0.0 for each in parts),
+    )
 
 
 def _amounts(stated: Body) -> Limits:

@@ -32,6 +32,9 @@ class Limits:
     cpu_cores: float | None = None
 
 
+NO_REQUESTS: Final = Limits(0, 0.0)
+
+
 @dataclass(frozen=True, slots=True)
 class Template:
     """A pod template."""
@@ -49,6 +52,8 @@ class Template:
     """By container. The actual limits of pods may differ."""
     requests: Mapping[str, Limits] = field(default_factory=dict)
     """By container. A request that is not set equals the container's limit, as in a pod."""
+    pod_requests: Limits = NO_REQUESTS
+    """Of all containers that keep running, including the gate."""
     images: Mapping[str, str] = field(default_factory=dict)
     """By container."""
     mounts: frozenset[tuple[str, str]] = frozenset()

@@ -6,11 +6,25 @@ import json
 from typing import Any
 
 import pytest
+from prometheus_client.samples import Sample
 
 from agentscaler.core.model.observation import Health, SignalName
-from agentscaler.kube.client.paths import DEPLOYMENTS
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
+from agentscaler.core.model.policy import Mode
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS, DEPLOYMENTS
+from agentscaler.telemetry.object_trials import (
+    INFO,
+    INFO_LABELS,
+    NEEDED_REPLICAS,
+    OBJECTIVES_MET,
+    RECOMMENDED_REPLICAS,
+    REPLICAS,
+    RUN_RATE,
+    WORK_VISIBLE,
+)
 from agentscaler_cli.access.operator_records import Found
+from agentscaler_cli.compare.readiness import Omissions, Present, missing
+from agentscaler_cli.compare.readings import Reading
+from agentscaler_cli.compare.record import record_of
 from tests.support.cli.invocation import invoke
 from tests.support.controller.stage import EVENTS, RATES, Stage
 
@@ -44,6 +58,11 @@ def gauges(stage: Stage) -> list[float | None]:
     labels = {"namespace": stage.namespace, "name": "one"}
     names = (RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE)
     return [stage.telemetry.registry.get_sample_value(name, labels) for name in names]
+
+
+def recorded(stage: Stage, metric: str) -> Sample:
+    (sample,) = next(each.samples for each in stage.telemetry.registry.collect() if each.name == metric)
+    return sample
 
 
 def warnings(stage: Stage) -> list[str]:
@@ -95,6 +114,20 @@ async def test_every_output_compares_the_two_counts(stage: Stage, monkeypatch: p
     assert [run(stage, "history").count(f"would use 6, has {count}") for count in (4, 5, 6)] == [1, 1, 1]
 
 
+async def test_the_record_names_the_object_and_has_the_need_beyond_the_maximum(stage: Stage) -> None:
+    stage.agents.values |= BUSY
+    await begin(stage)
+    body = stage.cluster.get(AGENT_DEPLOYMENTS.path(stage.namespace, "one"))
+    labels = recorded(stage, INFO).labels
+    assert [labels[each] for each in INFO_LABELS] == [body["metadata"]["uid"], "Recommend", "1", "6"]
+    assert recorded(stage, NEEDED_REPLICAS).value > 6
+    assert recorded(stage, RUN_RATE).value == 3
+    assert recorded(stage, OBJECTIVES_MET).value == 1
+    present = Present(Mode.RECOMMEND, body["status"])
+    record = record_of([Reading(0, None, 4, recommended=6, work_visible=1)], 0, 60, 60)
+    assert missing(present, record, Omissions()) == [], "an HPA beside a dry run is no harm"
+
+
 async def test_the_hpa_becomes_a_conflict_only_in_mode_auto(stage: Stage) -> None:
     stage.agents.values |= BUSY
     await begin(stage)
@@ -109,7 +142,8 @@ async def test_the_hpa_becomes_a_conflict_only_in_mode_auto(stage: Stage) -> Non
     assert warnings(stage) == ["ForeignAutoscaler"]
     problem = {"namespace": stage.namespace, "name": "one", "problem": "Conflict", "detail": "ForeignAutoscaler"}
     assert stage.telemetry.registry.get_sample_value("agentscaler_service_problem", problem) == 1
-    assert gauges(stage) == [None, None, None]
+    assert gauges(stage) == [None, 4, None]
+    assert recorded(stage, INFO).labels["replicas_mode"] == "Conflict"
     assert "would use" not in stage.status()["lastDecision"]["summary"]
     assert stage.deployment()["spec"]["replicas"] == 4
 

@@ -3,43 +3,49 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
 from dataclasses import replace
 from math import inf
 from typing import Any
 
 import pytest
 
-from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
-from agentscaler.core.model.policy import Mode, Objectives, QuantileObjective
+from agentscaler.api.conditions import WARNING_STATUS
+from agentscaler.core.model.policy import Mode, Objectives, QuantileObjective, ReplicaPolicy
 from agentscaler_cli.compare.differences import MAX_SECONDS, largest_differences
+from agentscaler_cli.compare.forecast import forecast
 from agentscaler_cli.compare.manifests import replicas_source
 from agentscaler_cli.compare.objectives import Verdict, judge_errors, judge_latency
-from agentscaler_cli.compare.readiness import Need, Present, missing
-from agentscaler_cli.compare.record import Finding, Record, Scrape, record_of
+from agentscaler_cli.compare.readiness import Need, Omissions, Present, missing
+from agentscaler_cli.compare.readings import Reading
+from agentscaler_cli.compare.record import Record, record_of
 from agentscaler_cli.compare.result import Result
 from agentscaler_cli.inject.handover import LAST_APPLIED
+from tests.support.cli.readings import OWN, readings
 
 STEP_SECONDS = 15
-AGREED = Finding(4, 4, is_work_visible=True)
-MORE = Finding(4, 6, is_work_visible=True)
-FEWER = Finding(4, 3, is_work_visible=True)
-UNSEEN = Finding(4, 1, is_work_visible=False)
-UNKNOWN = Finding(4, None, is_work_visible=False)
+BOUNDS = ReplicaPolicy(min=1, max=20)
+COMPLETE = Omissions()
 
 
-def record(*parts: tuple[int, Finding | None], interval_seconds: int = 30) -> Record:
+def finding(actual: int, recommended: int | None, *, is_work_visible: bool = True, **more: float) -> Reading:
+    return Reading(0, OWN, actual, recommended, work_visible=is_work_visible, **more)
+
+
+AGREED = finding(4, 4)
+MORE = finding(4, 6)
+FEWER = finding(4, 3)
+UNSEEN = finding(4, 1, is_work_visible=False)
+UNKNOWN = finding(4, None, is_work_visible=False)
+
+
+def record(*parts: tuple[int, Reading | None], interval_seconds: int = 30) -> Record:
     """Return the record of parts that each have their minutes and their finding. None is a gap."""
+    seconds = 60 * sum(minutes for minutes, _ in parts)
+    return record_of(readings(*parts, interval_seconds=interval_seconds), 0, seconds, STEP_SECONDS)
 
-    def scrapes() -> Iterator[Scrape]:
-        start = 0
-        for minutes, finding in parts:
-            end = start + 60 * minutes
-            if finding is not None:
-                yield from (Scrape(at, finding) for at in range(start, end, interval_seconds))
-            start = end
 
-    return record_of(scrapes(), 0, 60 * sum(minutes for minutes, _ in parts), STEP_SECONDS)
+def needs(state: Present, of: Record) -> list[Need]:
+    return [each.need for each in missing(state, of, COMPLETE)]
 
 
 def present(**changed: tuple[str, str, str]) -> Present:
@@ -53,12 +59,12 @@ def present(**changed: tuple[str, str, str]) -> Present:
         {"type": kind, "status": status, "reason": reason, "message": message}
         for kind, (status, reason, message) in (healthy | changed).items()
     ]
-    return Present(Mode.RECOMMEND, {"conditions": conditions}, "deployment/web", "agents")
+    return Present(Mode.RECOMMEND, {"conditions": conditions})
 
 
 @pytest.mark.parametrize("interval_seconds", [15, 30, 60, 120])
 @pytest.mark.parametrize("left_out", [None, UNKNOWN])
-def test_time_without_a_recommendation_counts_for_neither_side(interval_seconds: int, left_out: Finding | None) -> None:
+def test_time_without_a_recommendation_counts_for_neither_side(interval_seconds: int, left_out: Reading | None) -> None:
     found = record((120, MORE), (60, left_out), (120, FEWER), interval_seconds=interval_seconds)
     assert found.actual_pod_hours == pytest.approx(16, rel=0.02)
     assert found.recommended_pod_hours == pytest.approx(18, rel=0.02)
@@ -69,12 +75,12 @@ def test_a_missed_scrape_is_no_gap() -> None:
 
 
 def test_scrapes_before_the_period_only_tell_how_it_began() -> None:
-    found = record_of([Scrape(-60, FEWER), Scrape(-30, MORE), Scrape(30, AGREED)], 0, 60, STEP_SECONDS)
+    found = record_of([FEWER._replace(at=-60), MORE._replace(at=-30), AGREED._replace(at=30)], 0, 60, STEP_SECONDS)
     assert [(each.start, each.end, each.recommended) for each in found.stretches] == [(0, 30, 6), (30, 60, 4)]
 
 
 def test_unseen_work_is_no_saving_but_can_need_more_pods() -> None:
-    found = record((60, UNSEEN), (60, Finding(4, 5, is_work_visible=False)))
+    found = record((60, UNSEEN), (60, finding(4, 5, is_work_visible=False)))
     assert found.recommended_pod_hours == 9
     assert [each.extra_pod_hours for each in largest_differences(found)] == [1]
 
@@ -117,7 +123,7 @@ def test_no_objective_is_met_while_the_work_is_not_visible() -> None:
 
 
 def test_a_mostly_recorded_period_is_enough() -> None:
-    assert missing(present(), record((10, None), (5, UNSEEN), (85, FEWER))) == []
+    assert needs(present(), record((10, None), (5, UNSEEN), (85, FEWER))) == []
 
 
 @pytest.mark.parametrize(
@@ -125,15 +131,19 @@ def test_a_mostly_recorded_period_is_enough() -> None:
     [
         ([(100, None)], Need.TIME, "podMonitor.enabled"),
         ([(68, None), (2, UNSEEN), (30, AGREED)], Need.TIME, "continue for at least 50 minutes"),
+        ([(69, AGREED), (30, None), (1, AGREED)], Need.TIME, "continue for at least 2 hours"),
         ([(30, UNKNOWN), (70, AGREED)], Need.METRICS, "unknown in 30 %"),
+        ([(15, finding(20, None, is_work_visible=False)), (85, AGREED)], Need.METRICS, "unknown in 46 %"),
+        ([(15, finding(20, 1, is_work_visible=False)), (85, AGREED)], Need.VISIBLE_WORK, "not visible in 46 %"),
+        ([(5, finding(4, 3, objectives_met=0)), (95, AGREED)], Need.SAFE_SAVING, "For about 5 minutes"),
         ([(30, UNSEEN), (70, AGREED)], Need.VISIBLE_WORK, "not visible in 30 %"),
         ([(90, AGREED), (10, None)], Need.OPERATOR, "The record ended 10 minutes ago"),
     ],
 )
 def test_a_healthy_status_does_not_make_up_for_a_bad_record(
-    parts: list[tuple[int, Finding | None]], need: Need, words: str
+    parts: list[tuple[int, Reading | None]], need: Need, words: str
 ) -> None:
-    (found,) = missing(present(), record(*parts))
+    (found,) = missing(present(), record(*parts), COMPLETE)
     assert found.need is need
     assert words in found.message
 
@@ -146,29 +156,84 @@ def test_a_healthy_status_does_not_make_up_for_a_bad_record(
             present(MetricsAvailable=("False", "NoGate", "Remedy."), Stalled=("True", "NoGate", "Remedy.")),
             Need.METRICS,
         ),
-        (present(ObjectivesMet=("Unknown", "NoRunsYet", f"{UNSEEN_WORK} Remedy.")), Need.VISIBLE_WORK),
-        (present(ObjectivesMet=("False", "ObjectiveMissed", f"A miss.\n{UNSEEN_WORK} Remedy.")), Need.VISIBLE_WORK),
+        (present(SessionsAtRisk=("True", "Steady", "Remedy.")), Need.HEALTH),
+        (present(QueueShared=("False", "Steady", "Remedy.")), Need.HEALTH),
         (present(Stalled=("True", "Forbidden", "Remedy.")), Need.OPERATOR),
     ],
 )
 def test_a_good_record_does_not_make_up_for_a_bad_status(state: Present, need: Need) -> None:
-    (found,) = missing(state, record((100, AGREED)))
+    (found,) = missing(state, record((100, AGREED)), COMPLETE)
     assert found.need is need
     assert found.message.endswith("Remedy.")
+
+
+@pytest.mark.parametrize(
+    "objectives", [("Unknown", "NoRunsYet"), ("Unknown", "WorkNotVisible"), ("False", "ObjectiveMissed")]
+)
+def test_the_newest_finding_says_whether_the_work_is_visible(objectives: tuple[str, str]) -> None:
+    state = present(ObjectivesMet=(*objectives, "Remedy."))
+    (found,) = missing(state, record((99, AGREED), (1, UNSEEN)), COMPLETE)
+    assert found.need is Need.VISIBLE_WORK
+    assert found.message.endswith("Remedy.")
+    assert needs(state, record((100, AGREED))) == [], "a gauge counts the runs that hang"
+
+
+def test_a_new_release_that_has_not_shown_a_run_yet_does_not_block() -> None:
+    assert needs(present(), record((99, AGREED), (1, UNSEEN))) == []
+
+
+def test_only_the_abnormal_value_of_a_condition_blocks() -> None:
+    for kind, abnormal in WARNING_STATUS.items():
+        normal = "False" if abnormal == "True" else "True"
+        assert needs(present(**{kind.value: (abnormal, "Steady", "")}), record((10, AGREED))), kind
+        assert not needs(present(**{kind.value: (normal, "Steady", "")}), record((10, AGREED))), kind
+
+
+def test_a_blind_night_with_one_pod_does_not_block() -> None:
+    assert needs(present(), record((30, finding(1, None, is_work_visible=False)), (70, AGREED))) == []
+
+
+def test_a_miss_blocks_only_with_a_saving_that_is_lasting_or_present() -> None:
+    assert needs(present(), record((50, finding(4, 6, objectives_met=0)), (50, FEWER))) == []
+    assert needs(present(), record((5, finding(4, 3, objectives_met=0)), (995, FEWER))) == []
+    missing_now = present(ObjectivesMet=("False", "ObjectiveMissed", "8 % of the runs fail."))
+    assert needs(missing_now, record((100, FEWER))) == [Need.SAFE_SAVING]
+    assert needs(missing_now, record((99, FEWER), (1, MORE))) == []
+
+
+def test_a_miss_that_only_the_services_metrics_show_blocks_too() -> None:
+    of_release_0_8 = record((100, FEWER._replace(info=None)))
+    (found,) = missing(present(), of_release_0_8, COMPLETE, of_release_0_8.stretches)
+    assert found.need is Need.SAFE_SAVING
+
+
+@pytest.mark.parametrize(
+    ("omissions", "words"),
+    [
+        (Omissions(spans_clusters=True), "several clusters"),
+        (Omissions(has_other_bounds=True), "present bounds"),
+        (Omissions(retained_seconds=lambda: 87_000), "If that is its retention, pass --since 24h"),
+    ],
+)
+def test_the_cause_of_a_short_record_is_named(omissions: Omissions, words: str) -> None:
+    (found,) = missing(present(), record((90, None), (10, AGREED)), omissions)
+    assert words in found.message
 
 
 def test_a_missed_objective_is_reported_although_the_counts_agree() -> None:
     state = present(ObjectivesMet=("False", "ObjectiveMissed", "2 % of the runs fail."))
     agreed = record((100, AGREED))
-    result = Result("agents", "web", agreed, Objectives(), (), (), missed_objective=state.missed_objective)
+    result = Result(
+        "agents", "web", agreed, Objectives(), (), (), forecast(agreed, BOUNDS), missed_objective=state.missed_objective
+    )
     assert any("2 % of the runs fail." in note for note in result.notes())
     assert present().missed_objective is None
 
 
 def test_an_object_needs_a_dry_run_and_a_status() -> None:
     good = record((100, AGREED))
-    assert [each.need for each in missing(replace(present(), mode=Mode.AUTO), good)] == [Need.DRY_RUN]
-    assert [each.need for each in missing(replace(present(), status={}), good)] == [Need.OPERATOR]
+    assert needs(replace(present(), mode=Mode.AUTO), good) == [Need.DRY_RUN]
+    assert needs(replace(present(), status={}), good) == [Need.OPERATOR]
 
 
 def owner(manager: str, operation: str = "Update", **more: str) -> dict[str, Any]:

@@ -16,7 +16,16 @@ from agentscaler.signals.recording import is_recorded
 from agentscaler.telemetry.http_server import Probes, application
 from agentscaler.telemetry.metrics import Telemetry
 from agentscaler.telemetry.object_changes import EXPORTED_SECONDS, Change
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE, Trial
+from agentscaler.telemetry.object_trials import (
+    INFO,
+    RECOMMENDED_REPLICAS,
+    REPLICAS,
+    WORK_VISIBLE,
+    Control,
+    Info,
+    Snapshot,
+    Trial,
+)
 from harness.process import free_port
 
 
@@ -214,7 +223,7 @@ def test_each_setting_has_its_own_gauge_and_the_combined_one() -> None:
     telemetry = Telemetry(object_metrics=True)
     one = (("name", "one"), ("namespace", "research"))
     telemetry.record_settings("research", "one", Settings(3, 8, Cache(1024, 600), Breaker(35, 10)))
-    telemetry.record_replicas("research", "one", 3, None)
+    telemetry.record_snapshot("research", "one", Snapshot(Info("uid", Control.AUTO, 1, 9), 3))
     seen = samples(telemetry)
     expected = {
         "replicas": ("replicas", 3, 3),
@@ -228,25 +237,26 @@ def test_each_setting_has_its_own_gauge_and_the_combined_one() -> None:
         assert seen["agentscaler_object_knob", (("knob", setting), *one)] == of_all
         assert seen[f"agentscaler_object_{metric}", one] == own
     telemetry.record_settings("research", "one", Settings(4))
-    telemetry.record_replicas("research", "one", 4, None)
+    telemetry.record_snapshot("research", "one", Snapshot(Info("uid", Control.AUTO, 1, 9), 4))
     of_objects = {name: value for (name, labels), value in samples(telemetry).items() if set(one) <= set(labels)}
-    assert of_objects == {"agentscaler_object_knob": 4, "agentscaler_object_replicas": 4}
+    assert of_objects == {"agentscaler_object_knob": 4, REPLICAS: 4, INFO: 1}
 
 
-def test_a_dry_run_has_series_by_default_until_it_ends() -> None:
+def test_an_object_has_a_record_by_default_until_it_ends() -> None:
     telemetry = Telemetry()
 
     def of_object() -> dict[str, float]:
         return {name: value for (name, labels), value in samples(telemetry).items() if ("name", "one") in labels}
 
     endings = (
-        lambda: telemetry.record_replicas("research", "one", 4, None),
+        lambda: telemetry.record_snapshot("research", "one", None),
         lambda: telemetry.forget("research", "one"),
         lambda: telemetry.leads(is_leader=False),
     )
+    dry_run = Snapshot(Info("uid", Control.RECOMMEND, 0, 6), 4, Trial(0, is_work_visible=True))
     for end in endings:
-        telemetry.record_replicas("research", "one", 4, Trial(0, is_work_visible=True))
-        assert of_object() == {RECOMMENDED_REPLICAS: 0, REPLICAS: 4, WORK_VISIBLE: 1}
+        telemetry.record_snapshot("research", "one", dry_run)
+        assert of_object() == {INFO: 1, RECOMMENDED_REPLICAS: 0, REPLICAS: 4, WORK_VISIBLE: 1}
         end()
         assert of_object() == {}
 

@@ -8,10 +8,7 @@ from __future__ import annotations
 
 import argparse
 import json
-import os
 import random
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass
@@ -19,7 +16,9 @@ from math import pi, sin
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from agentscaler.telemetry.object_trials import RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
+from agentscaler.kube.client.paths import AGENT_DEPLOYMENTS
+from agentscaler.telemetry.object_trials import INFO, RECOMMENDED_REPLICAS, REPLICAS, WORK_VISIBLE
+from benchmarks.compare.command import run
 from harness import tools
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
@@ -35,14 +34,6 @@ SERVICE_PODS: Final = ("bcdfg", "bcdfh", "bcdfj", "bcdfk")
 """The pods that have latency and errors."""
 LATENCY_SHARES: Final = {"1": 0.0, "2.5": 0.1, "5": 0.3, "10": 0.6, "20": 0.9, "30": 0.97, "60": 1.0, "+Inf": 1.0}
 TARGETS: Final = "at most 10 s and 300 MiB for 7 days, and errors of at most 2 %"
-_MEASURED_COMMAND: Final = """
-import atexit, pathlib, sys
-status = pathlib.Path("/proc/self/status")
-atexit.register(lambda: print(status.read_text().split("VmHWM:")[1].split()[0], file=sys.stderr))
-from agentscaler_cli.commands import app
-app()
-"""
-"""Runs the command line, and prints its peak memory in KiB. `ru_maxrss` would include that of this process."""
 OBJECT: Final = {
     "apiVersion": "agentscaler.dev/v1alpha1",
     "kind": "AgentDeployment",
@@ -51,7 +42,7 @@ OBJECT: Final = {
         "scaleTargetRef": {"name": "web"},
         "framework": "generic",
         "objectives": {"latency": {"quantile": "0.95", "targetMilliseconds": 30_000}},
-        "tuning": {"replicas": {"mode": "Recommend"}},
+        "tuning": {"replicas": {"mode": "Recommend", "min": 1, "max": 20}},
     },
 }
 
@@ -88,7 +79,7 @@ def true_counts(days: int) -> list[Counts]:
     return counts[: days * DAY_SECONDS]
 
 
-def _operator_samples(day: int, counts: list[Counts], started_at: int) -> Iterator[str]:
+def _operator_samples(day: int, counts: list[Counts], started_at: int, uid: str) -> Iterator[str]:
     scrapes = {
         f"leader-{day}": range(0, OUTAGE.start, SCRAPE_SECONDS),
         f"leader-{day + 1}": range(OUTAGE.stop, DAY_SECONDS, SCRAPE_SECONDS),
@@ -96,9 +87,11 @@ def _operator_samples(day: int, counts: list[Counts], started_at: int) -> Iterat
     }
     for pod, seconds_of_day in scrapes.items():
         labels = f'{{namespace="default",name="web",pod="{pod}"}}'
+        info = f'{labels[:-1]},object_uid="{uid}",replicas_mode="Recommend",min_replicas="1",max_replicas="20"}}'
         for second in (day * DAY_SECONDS + each for each in seconds_of_day):
             yield f"{REPLICAS}{labels} {counts[second].actual} {started_at + second}"
             yield f"{RECOMMENDED_REPLICAS}{labels} {counts[second].recommended} {started_at + second}"
+            yield f"{INFO}{info} 1 {started_at + second}"
             yield f"{WORK_VISIBLE}{labels} 1 {started_at + second}"
 
 
@@ -115,42 +108,38 @@ def _service_samples(day: int, started_at: int) -> Iterator[str]:
             yield from (f"{series} {rate * second} {started_at + second}" for series, rate in rates.items())
 
 
-def backfill(prometheus: Prometheus, counts: list[Counts]) -> None:
+def backfill(cluster: ControlPlane, prometheus: Prometheus, counts: list[Counts]) -> None:
     """Write the record of a dry run that ends now."""
+    uid = cluster.get(AGENT_DEPLOYMENTS.path("default", "web"))["metadata"]["uid"]
     started_at = int(time.time()) - len(counts)
     for day in range(len(counts) // DAY_SECONDS):
-        samples = [*_operator_samples(day, counts, started_at), *_service_samples(day, started_at)]
+        samples = [*_operator_samples(day, counts, started_at, uid), *_service_samples(day, started_at)]
         prometheus.backfill("\n".join(samples))
 
 
 def arguments(days: int, cluster: ControlPlane, prometheus: Prometheus) -> list[str]:
     """Return the arguments of the command line."""
     servers = [f"--prometheus={prometheus.url}", f"--kubeconfig={cluster.kubeconfig}"]
-    return ["compare", "web", f"--scrape-seconds={SCRAPE_SECONDS}", f"--since={days}d", *servers]
+    return ["compare", "web", f"--since={days}d", *servers]
 
 
 def measure(days: int, cluster: ControlPlane, report: Path | None) -> Measurement:
     """Backfill a new Prometheus, and run the command once."""
     counts = true_counts(days)
     with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
-        backfill(prometheus, counts)
-        argv = [sys.executable, "-c", _MEASURED_COMMAND, *arguments(days, cluster, prometheus)]
-        before = os.times()
-        done = subprocess.run([*argv, "--output=json"], capture_output=True, text=True, check=False)
-        after = os.times()
+        backfill(cluster, prometheus, counts)
+        done = run(*arguments(days, cluster, prometheus), "--output=json")
         if report is not None:
-            subprocess.run([*argv, f"--report={report}"], stderr=subprocess.DEVNULL, check=False)
-    if not done.stdout:
-        raise RuntimeError(done.stderr)
-    pod_hours = json.loads(done.stdout)["podHours"]
+            run(*arguments(days, cluster, prometheus), f"--report={report}")
+    pod_hours = json.loads(done.output)["podHours"]
     recorded = [each for second, each in enumerate(counts) if second % DAY_SECONDS not in OUTAGE]
     true_actual = sum(each.actual for each in recorded) / HOUR_SECONDS
     true_recommended = sum(each.recommended for each in recorded) / HOUR_SECONDS
     return Measurement(
         days=days,
-        seconds=after.elapsed - before.elapsed,
-        cpu_seconds=after.children_user + after.children_system - before.children_user - before.children_system,
-        peak_mebibytes=int(done.stderr.split()[-1]) / 1024,
+        seconds=done.seconds,
+        cpu_seconds=done.cpu_seconds,
+        peak_mebibytes=done.peak_mebibytes,
         actual_error_percent=100 * (pod_hours["actual"] / true_actual - 1),
         recommended_error_percent=100 * (pod_hours["recommended"] / true_recommended - 1),
     )
