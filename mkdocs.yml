@@ -92,6 +92,8 @@ nav:
       - concepts/visible-work.md
       - concepts/gate.md
       - concepts/agentdeployment.md
+      - limitations.md
+      - results.md
   - Reference:
       - reference/api.md
       - reference/conditions.md
@@ -107,16 +109,6 @@ nav:
   - For library authors:
       - reference/agent-contract.md
       - reference/framework-settings.md
-  - Benchmarks:
-      - benchmarks/keda.md
-      - benchmarks/objectives.md
-      - benchmarks/random-agents.md
-      - benchmarks/control.md
-      - benchmarks/ablation.md
-      - benchmarks/tuning.md
-      - benchmarks/gate.md
-      - benchmarks/scale.md
-      - benchmarks/commands.md
   - For maintainers:
       - development/architecture.md
       - development/recipes.md

@@ -1,4 +1,4 @@
-"""The plot in docs/benchmarks/keda.md: two panels of the live benchmark, whose raw data is not in the repository."""
+"""The plot in the README: two panels of the live benchmark, whose raw data is not in the repository."""
 
 from __future__ import annotations
 

@@ -183,7 +183,7 @@ def report(benches: Sequence[Bench], commit: str) -> str:
             "# Commands",
             "",
             f"Written by `python -m benchmarks.commands`, on {machine}.",
-            "Times are CPU times, and sizes are peak memory. See the [method](../docs/benchmarks/commands.md).",
+            "Times are CPU times, and sizes are peak memory. See the [method](README.md#commands).",
             "",
             f"| Figure | {commit} | Work tree | At most | Target |\n|---|---|---|---|---|",
             *(row for bench in benches for row in bench.targets),

@@ -63,7 +63,7 @@ def overhead(rows: Sequence[Row]) -> str:
     """Format the cost of each path to the agent. The first row is the direct one."""
     return section(
         "Overhead",
-        "One agent with free workers. [Gate](../docs/benchmarks/gate.md#targets) lists the targets.",
+        "One agent with free workers. [Gate](README.md#targets-of-the-gate) lists the targets.",
         "Path | p50, ms | p99, ms | CPU per run, ms | Runs per second | Token delay, ms | MiB at rest "
         "| MiB with 200 streams | CPU until ready, s",
         (

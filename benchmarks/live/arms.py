@@ -1,4 +1,30 @@
-"""The arms of the comparison. An arm is one agent under one autoscaler."""
+"""The arms of the comparison. An arm is one agent under one autoscaler.
+
+`OVERLOAD=1` runs two other agents under the same load, and writes `live-overload.md`. It is a separate execution,
+because more than four arms saturate two cores.
+
+Each agent gets every second run, which gives about 5 concurrent runs, and 27 in a burst. The MCP server's load starts
+three minutes later. Agentscaler is not told the capacity of either.
+
+- At its CPU limit: The asynchronous agent with `limits.cpu: 50m`. It computes for 28 ms of CPU time after each model
+  call, so that about 10 concurrent runs saturate a pod. The runs share the CPU. The limit also slows the imports at
+  startup. KEDA's target is 7.
+- MCP server: Runs are `tools/call` requests, which a pool of 10 threads serves. If the pool is full, the server answers
+  429 at once. Beside each run, the client sends three quick calls of 50 ms over the same connections. They have the
+  same path and method, but need no thread. KEDA's target is 5.
+
+The MCP server closes the connection after a 429. Otherwise the client would reuse it for the next run, and KEDA's new
+pods would get almost no runs. KEDA scales on the runs alone, without the quick calls.
+
+Both agents have the same targets:
+
+- The p95 is at most 1.25 times KEDA's, over all runs and in each burst. A failed run counts as the timeout of 180 s.
+- No more runs fail than under KEDA, of those that arrive after the first burst.
+
+If both arms fail more than 5% of the runs, both have a p95 of 180 s. The target of 1.25 then applies to two ratios:
+that of the failed runs, and that of the p95 of the other runs. The report shows the higher one. Quick calls have their
+own rows, and are not part of any figure for runs.
+"""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ from harness.kind.workload import in_namespace
 Object = dict[str, Any]
 
 EXAMPLE = ROOT / "examples/any-agent.yaml"
-"""The manifest in the README."""
+"""The README's example."""
 IMAGE = f"agentscaler.dev/live-benchmark:{VERSION}"
 LOAD_NAMESPACE = "load"
 MAX_REPLICAS = 10
@@ -54,7 +54,7 @@ def of_arm(arm: Arm) -> list[Object]:
         return in_namespace(arm.scaler.value, _deployment(name, resource["spec"]["template"]), _scaled(arm), service)
     service["spec"]["selector"] = {"agentscaler.dev/name": name}
     resource["spec"]["gate"] |= {
-        "providers": ["openai"],  # the README's second step
+        "providers": ["openai"],
         "resources": {"requests": {"cpu": POD_CPU, "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
     }
     if arm.agent.is_told:

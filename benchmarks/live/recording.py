@@ -1,4 +1,15 @@
-"""The raw data from which the report is computed, and its files."""
+"""The raw data from which the report is computed, and its files.
+
+Each execution has a directory below `build/live`. It also holds the report, whether or not the run is valid.
+
+- `setup.json`: The plan, the commits and the versions
+- `runs.jsonl`: The arrival time, duration, pod and error of each run and quick call
+- `samples.jsonl`, `cpu.jsonl`: Each arm's replicas and pods, and the machine's CPU time, every 2 seconds
+- `status.jsonl`, `pods.jsonl`: Each new status of an AgentDeployment, an HPA or a pod
+- `decisions.jsonl`: The operators' decision records
+- `prometheus.json.gz`: All samples that Prometheus scraped from the arms
+- `*.log`, `events.txt`, `objects.yaml`, `node.txt`: The autoscalers' logs, and the final state of the cluster
+"""
 
 from __future__ import annotations
 

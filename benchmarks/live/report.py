@@ -219,7 +219,7 @@ def markdown(recording: Recording) -> str:
             f"It ran commit {setup.baseline or setup.commit} "
             f"beside KEDA {setup.keda_version} on Kubernetes {setup.kubernetes_version}.\n"
             f"The load lasted {setup.plan.seconds / 60:.0f} minutes and had the seed {setup.plan.seed}.\n"
-            "[Comparison with KEDA](../docs/benchmarks/keda.md) describes the method and its limits."
+            "[Comparison with KEDA](README.md#comparison-with-keda) describes the method and its limits."
         ),
         _verdict(recording),
         (

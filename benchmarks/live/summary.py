@@ -61,7 +61,7 @@ def markdown(recordings: Sequence[Recording]) -> str:
             f"The last execution ran on {latest.date}, on {latest.machine}.\n"
             f"Each ran commit {latest.commit} beside KEDA {latest.keda_version} "
             f"on Kubernetes {latest.kubernetes_version}, and each is valid.\n"
-            "[Comparison with KEDA](../docs/benchmarks/keda.md) describes the method and its limits."
+            "[Comparison with KEDA](README.md#comparison-with-keda) describes the method and its limits."
         ),
         (
             "The columns KEDA and Agentscaler show the median, and the range in parentheses. "

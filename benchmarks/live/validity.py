@@ -1,4 +1,14 @@
-"""Checks that a run measured the autoscalers, and not a limit of the machine or a fault of the benchmark."""
+"""Checks that a run measured the autoscalers, and not a limit of the machine or a fault of the benchmark.
+
+The report declares a run invalid, and the exit code is 1, in these cases:
+
+- The machine's CPU was more than 90% busy over any 30 seconds.
+- A pod stayed Pending for more than 30 seconds.
+- KEDA's HPA had no metrics for more than 30 seconds.
+- The load generator sent a run more than 1 second late, or runs, quick calls or samples are missing.
+- For the agent with a CPU limit: Prometheus has no CPU usage of its container, or no pod of an arm was throttled.
+- One of KEDA's pods with a CPU limit missed two scrapes in a row, so that KEDA saw too few runs.
+"""
 
 from __future__ import annotations
 

@@ -16,7 +16,7 @@ def page(parts: Sequence[Part], seeds: int) -> str:
     introduction = f"""# The tuning of each setting against fixed values
 
 `python -m benchmarks.tuning` wrote this page with version {__version__}. All results are simulated. Caches and breakers
-ran on {seeds} seeds. The [manual](../docs/benchmarks/tuning.md) describes the method and discusses the results.
+ran on {seeds} seeds. [What tuning earns](README.md#what-tuning-earns) describes the method.
 
 Lower figures are better. The best fixed value is bold if it beats tuning clearly in at least one figure.
 

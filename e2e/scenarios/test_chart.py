@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 CRD = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/agentdeployments.agentscaler.dev"
 PLACEHOLDERS = {"PROMETHEUS_URL": PROMETHEUS_URL, "--set image.repository=REGISTRY/agentscaler ": ""}
 """The README's placeholders and their replacements. The node already has the image."""
+POD_MONITORS = re.compile(r"--set \S*podMonitor\S*")
+"""The README's options that need the Prometheus Operator, which this cluster lacks. The suite `tutorials` has it."""
 FIRST = "assistant"
 """The name of the README's first AgentDeployment."""
 SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "max": 3}}}
@@ -35,7 +37,7 @@ SMALL = {"template": workload.agent_pod(), "tuning": {"replicas": {"min": 2, "ma
 def commands() -> list[str]:
     """Return the README's commands that install the chart, create the first object and edit it."""
     install, first, edit = (each for each in blocks("README.md", "console") if each.startswith(("$ helm", "$ kubectl")))
-    text = (install + first + edit).replace("\\\n", "")
+    text = POD_MONITORS.sub("", install + first + edit).replace("\\\n", "")
     for placeholder, here in PLACEHOLDERS.items():
         assert placeholder in text
         text = text.replace(placeholder, here)

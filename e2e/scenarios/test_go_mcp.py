@@ -1,4 +1,4 @@
-"""The README's manifest serves an MCP server on the Go SDK, which refuses a Service's name over loopback."""
+"""The README's example serves an MCP server on the Go SDK, which refuses a Service's name over loopback."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """The operator sees the capacity of two LangGraph services before any of their runs has ended.
 
-Both have the README's manifest with a provider, and Prometheus scrapes every 15 s. `make e2e SUITE=capacity` runs this.
+Both have the README's example with a provider, and Prometheus scrapes every 15 s. `make e2e SUITE=capacity` runs this.
 """
 
 from __future__ import annotations

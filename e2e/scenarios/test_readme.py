@@ -1,4 +1,4 @@
-"""The README's manifest with a gate, and its output, match a real cluster. The suite `tutorials` covers the other."""
+"""The README's example with a gate, and its output, match a real cluster. The suite `tutorials` covers `adopt`."""
 
 from __future__ import annotations
 

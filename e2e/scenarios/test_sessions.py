@@ -1,4 +1,4 @@
-"""The README's manifest scales an MCP server that keeps its sessions in memory. `make e2e SUITE=sessions` runs this."""
+"""The README's example scales an MCP server that keeps its sessions in memory. `make e2e SUITE=sessions` runs this."""
 
 from __future__ import annotations
 

@@ -118,7 +118,7 @@ def manifests(service: Service) -> tuple[dict[str, Any], dict[str, Any]]:
 
 
 def agent_deployment(service: Service, max_pods: int, more: dict[str, Any] | None = None) -> dict[str, Any]:
-    """Return the README's manifest with stated bounds. Its gate has a shared queue and no providers."""
+    """Return the README's example with stated bounds. Its gate has a shared queue and no providers."""
     spec: dict[str, Any] = {
         "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": service.name},
         "objectives": {"latency": {"quantile": "0.95", "targetMilliseconds": 1000 * TARGET_SECONDS}},

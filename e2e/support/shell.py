@@ -55,9 +55,8 @@ def refusal(cluster: KindCluster, line: str) -> str:
 
 
 def gated_manifest() -> str:
-    """Return the README's AgentDeployment that has a pod template and a gate, and its Service."""
-    (manifest,) = (each for each in blocks("README.md", "yaml") if "template:" in each)
-    return manifest
+    """Return the README's example: an AgentDeployment with a pod template and a gate, and its Service."""
+    return (ROOT / "examples" / "any-agent.yaml").read_text()
 
 
 def blocks(page: str, language: str) -> list[str]:

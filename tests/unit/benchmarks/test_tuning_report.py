@@ -33,7 +33,7 @@ def test_the_summary_picks_the_best_value_for_each_load_and_marks_a_loss_of_tuni
     assert row in report.summary([cache(one, other)])
 
 
-def test_the_readme_repeats_the_summary_of_the_report():
+def test_the_manual_repeats_the_summary_of_the_report():
     table = (ROOT / "benchmarks/tuning.md").read_text().partition("## Summary\n\n")[2].partition("\n\n")[0]
     assert "| Replicas |" in table
-    assert table in (ROOT / "README.md").read_text()
+    assert table in (ROOT / "docs/results.md").read_text()

@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 from e2e.tutorials import pages
+from harness.kind.prometheus_operator import SELECTED_LABELS
 from tests.support import ROOT
 
 TUTORIALS = (pages.FIRST_TUTORIAL, pages.GATE_TUTORIAL, pages.MIGRATION)
@@ -56,6 +57,14 @@ def test_readme_installs_and_tests_the_chart_with_two_placeholders() -> None:
     install, test = pages.helm_steps()
     assert set(re.findall(r"\b[A-Z_]{4,}\b", install)) == {"REGISTRY", "PROMETHEUS_URL"}
     assert test.startswith("helm test ")
+
+
+def test_readme_turns_on_both_pod_monitors_with_the_label_that_the_tutorials_prometheus_selects() -> None:
+    install, _ = pages.helm_steps()
+    values = {value for option in re.findall(r"--set (\S+)", install) for value in option.split(",")}
+    for monitor in ("podMonitor", "agents.podMonitor"):
+        assert f"{monitor}.enabled=true" in values
+        assert {f"{monitor}.labels.{key}={value}" for key, value in SELECTED_LABELS.items()} <= values
 
 
 def test_the_readme_adopts_and_compares_as_the_first_tutorial_does() -> None:
