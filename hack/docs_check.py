@@ -1,4 +1,4 @@
-"""Check the documentation: line width, links, names of source files, terminology and the site's navigation.
+"""Check the documentation: line width, links, names of source files, terminology, navigation and length.
 
 `python -m hack.generate --check` prints each problem. Tables and link targets may exceed the width.
 """
@@ -13,6 +13,8 @@ from typing import Final
 PAGES: Final = ("*.md", "docs/**/*.md", "clients/*/README.md", "benchmarks/README.md")
 """The other pages in benchmarks/ are program output."""
 WIDTH: Final = 120
+WORD_BUDGET: Final = 54_500
+"""The most hand-written words that docs/ may have. Without a limit, the manual grows with every change."""
 RETIRED_TERMS: Final = {
     r"knobs?": "setting",
     r"mend(s|ed)?": "fix",
@@ -40,6 +42,8 @@ _LINK: Final = re.compile(r"\]\(([^)\s]+)\)")
 PROGRAMS: Final = ("operator", "gate", "cli")
 _SOURCE: Final = re.compile(r"`([a-z_/0-9]+\.py)`")
 _QUOTED: Final = re.compile(r'`[^`]*`|"[^"]*"')
+_GENERATED_PAGE: Final = "<!-- Generated from "
+_GENERATED_PART: Final = re.compile(r"<!-- Start of the text that .*?<!-- End of the generated text\. -->", re.DOTALL)
 
 
 def problems(root: Path) -> Iterator[str]:
@@ -55,6 +59,18 @@ def problems(root: Path) -> Iterator[str]:
         yield f"mkdocs.yml: Add {name} to nav."
     for name in sorted(listed - present):
         yield f"mkdocs.yml: docs/{name} does not exist. Remove it from nav."
+    words = hand_written_words(root)
+    if words > WORD_BUDGET:
+        yield (
+            f"docs/: The manual has {words:,} hand-written words, and its budget is {WORD_BUDGET:,}. "
+            "Remove a topic, or move internals to a docstring."
+        )
+
+
+def hand_written_words(root: Path) -> int:
+    """Count the words in docs/ as `wc -w` does, without the text that `make generate` writes."""
+    texts = (page.read_text(encoding="utf-8") for page in root.glob("docs/**/*.md"))
+    return sum(len(_GENERATED_PART.sub("", text).split()) for text in texts if _GENERATED_PAGE not in text)
 
 
 def _line_problems(root: Path, page: Path, line: str) -> Iterator[str]:

@@ -1,5 +1,10 @@
 """The cluster of `make kind-up` and `make kind-down`, which outlives the command that starts it.
 
+It has the operator with the chart's defaults and both PodMonitors, the images of the example agents, and a Prometheus
+that the Prometheus Operator runs. As with kube-prometheus-stack, Prometheus scrapes the kubelet. There is no Grafana.
+The images of both programs come from Docker Hub and quay.io. `make kind-down` leaves the programs in
+`~/.cache/agentscaler` and the images in Docker, so that the next start is quick.
+
 A background process, the holder, keeps the cluster inside ``kind_cluster``. That also keeps a private Docker engine
 alive, and everything is removed when the holder ends for any reason. The holder locks a file for as long as it runs, so
 a process ID that is left from before a reboot is never signaled.

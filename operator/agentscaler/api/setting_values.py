@@ -1,6 +1,15 @@
 """The single list of settings delivered to pods. `tuning.json`, its schema, the status and the gauges derive from it.
 
-To add a setting, add a field to `core.model.settings` and an entry below, then run `make generate`.
+To add a setting, follow these steps, and then run `make generate`:
+
+1. Add a field to `Cache` or `Breaker` in `core/model/settings.py`. Add it to `__str__` if decision summaries should
+   show it.
+2. Compute it in `core/sizing/cache.py` or `core/sizing/breaker.py`.
+3. Add a row to `SETTING_VALUES` below. The schemas, the status and the metrics follow from it.
+4. Read the new key in each library in `clients/`. Their tests fail until you do, because they use the schema.
+
+If users should be able to bound the setting, add a field to the resource. To write it to a framework's settings file,
+add a `Feed`, which names the tuned value behind a key of that file, in `frameworks/adapter.py`.
 """
 
 from __future__ import annotations

@@ -8,6 +8,13 @@ Invariant: no call changes its destination. Only a variable that `env` sets is r
 file or `envFrom` may give any other variable a value that the operator cannot see. A provider without such a variable
 is *bypassed*: the agent calls it directly, and the gate gets `UNKNOWN_URL` for it. The gate's other arguments, such as
 `--never-hold`, thus stay valid, and the arguments alone show which providers are bypassed.
+
+To add a named provider:
+
+1. Allow its name in the patterns for `spec.gate.providers` and `spec.gate.neverHold` in `api/gate.py`.
+2. Add it to `PROVIDERS` below, with the variables from which its SDK reads the base URL.
+3. Add it to `PROVIDERS` in `agentscaler_gate/egress/proxy.py`, if a gate without `--provider` should serve it.
+4. Test it in `tests/unit/operator/sidecar/test_egress_variables.py`.
 """
 
 from __future__ import annotations

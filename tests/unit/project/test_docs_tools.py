@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from hack import docs_check, site_sources
+from hack import docs_check, markdown, site_sources
 
 
 def write(root: Path, files: dict[str, str]) -> None:
@@ -40,6 +40,24 @@ def test_check_compares_the_pages_with_the_navigation(tmp_path: Path) -> None:
         "mkdocs.yml: Add new.md to nav.",
         "mkdocs.yml: docs/index.md does not exist. Remove it from nav.",
     ]
+
+
+def test_check_reports_a_manual_above_its_word_budget(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(docs_check, "WORD_BUDGET", 3)
+    write(tmp_path, {"docs/index.md": "one two three"})
+    assert list(docs_check.problems(tmp_path)) == []
+    write(tmp_path, {"docs/index.md": "one two three four"})
+    (problem,) = docs_check.problems(tmp_path)
+    assert "has 4 hand-written words, and its budget is 3" in problem
+
+
+def test_generated_text_does_not_count_against_the_budget(tmp_path: Path) -> None:
+    part = (
+        "<!-- Start of the text that `make generate` writes. Do not edit. -->\nx\n<!-- End of the generated text. -->"
+    )
+    generated = markdown.page("Title", "a source", ["Generated words."])
+    write(tmp_path, {"docs/index.md": f"one\n{part}\ntwo\n{part}\nthree", "docs/api.md": generated})
+    assert docs_check.hand_written_words(tmp_path) == 3
 
 
 def test_linked_repository_files_become_pages(tmp_path: Path) -> None:

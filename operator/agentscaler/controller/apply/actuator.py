@@ -11,6 +11,13 @@
 
 `configure` performs steps 1 and 2, `prepare_scaling` step 3, `back_up` step 4, `scale` and `stand_by` step 5, `refresh`
 step 6 and `protect` step 7. Step 6 takes one write for each pod, so a scale-out does not wait for it.
+
+Status and events come last. The exception is a scale-in to a count above zero, which the operator first records in the
+status. The rate limits in `spec.tuning.replicas.behavior` count recent scale-ins. If the operator restarted after a
+scale-in but before recording it, it could remove more pods than those limits allow.
+
+An agent's replica count is written through `/scale`, with the UID and resource version as preconditions. A standby is
+stopped with a plain patch.
 """
 
 from __future__ import annotations

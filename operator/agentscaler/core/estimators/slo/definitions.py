@@ -2,10 +2,24 @@
 
 An *objective* is a target that the user sets in `spec.objectives`. Its *signal* is the number from Prometheus that is
 compared with that target. The misses, the ObjectivesMet condition, the alert and the command line all read
-`OBJECTIVES`, so they cover the same objectives. docs/development/recipes.md lists the steps to add one.
+`OBJECTIVES`, so they cover the same objectives.
 
 Example: the user allows 1 % of the runs to fail. The signal `errorRatio` is compared with a target of 0.01. Pods that
 are added for a miss have the reason `ErrorObjective`.
+
+To add an objective, follow these steps. docs/development/recipes.md has those for a field and for a signal.
+
+1. Add its field to `Objectives` in `api/objectives.py` and in `core/model/policy.py`.
+2. Add its signal. For a quantile, follow `latency` from `controller/resolve.py` through
+   `signals/query/request.py` and `signals/query/plan.py` to `signals/evaluation/readings.py`.
+3. Add the field's name to `Objective` in `core/model/misses.py`, and a row to `OBJECTIVES` below. The misses, the
+   condition `ObjectivesMet`, the alert, and the table in `agentscaler status` and `agentscaler explain` follow from
+   that row. A test fails if a field has no row.
+4. If the signal is neither a duration nor the error rate, define its noise in `core/estimators/slo/significance.py`.
+5. If more pods can end a miss, add its value to `Outcome` and a `Sign` in `core/model/search.py`. Give it an excess in
+   `core/estimators/search/evidence.py`, and follow `latency_seconds` through that package. Otherwise, say what the
+   operator does about a miss in `core/explanation/objectives.py`.
+6. Add a miss to `tests/unit/operator/controller/test_object_problems.py`, and the alert's new `detail` to the runbook.
 """
 
 from __future__ import annotations
