@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 import yaml
 
 from benchmarks.live import keda
+from e2e.support.command_line import agentscaler
 from e2e.support.gated import METRICS_PORT, SMALL_GATE
 from e2e.support.shell import blocks, gated_manifest, refusal, type_in
-from e2e.support.steps import condition, other_than_ok, wait_pods
+from e2e.support.steps import change, condition, other_than_ok, wait_pods
 from e2e.support.targets import wait, wait_decided
 from e2e.support.user_release import PODS, PORT, configure
 from harness.kind import operator, workload
@@ -38,7 +39,26 @@ def warnings(cluster: KindCluster, namespace: str) -> set[str]:
     return {x["reason"] for x in events if x["type"] == "Warning" and x["reportingComponent"].startswith("agentscaler")}
 
 
-def test_keda_scales_a_chart_while_the_operator_tunes_workers(cluster: KindCluster, namespace: str) -> None:
+def hand_over_and_back(cluster: KindCluster, namespace: str) -> None:
+    """Pause KEDA while it wants one pod, let the operator run two, and let KEDA return to one."""
+
+    def hand_over(*options: str) -> str:
+        return agentscaler("handover", f"{namespace}/{NAME}", f"--kubeconfig={cluster.kubeconfig}", *options)
+
+    def hpas() -> list[str]:
+        return cluster.kubectl("get", "hpa", f"--namespace={namespace}", "--output=name").stdout.split()
+
+    change(cluster, namespace, NAME, {"tuning": {"replicas": {"mode": "Auto", "min": 2}}})
+    assert "Disabled ScaledObject" in hand_over()
+    assert hpas() == []
+    wait_pods(cluster, namespace, PODS, 2)
+    assert "Enabled ScaledObject" in hand_over("--undo")
+    change(cluster, namespace, NAME, {"tuning": {"replicas": {"mode": "Off", "min": 1}}})
+    wait(hpas, "KEDA's HPA")
+    wait_pods(cluster, namespace, PODS, 1)
+
+
+def test_keda_scales_a_chart_beside_the_operator_and_hands_over_to_it(cluster: KindCluster, namespace: str) -> None:
     if images := keda.build(cluster.engine, cluster.registry):
         cluster.load_images(*images.values())
     keda.install(cluster, images)
@@ -75,6 +95,12 @@ def test_keda_scales_a_chart_while_the_operator_tunes_workers(cluster: KindClust
     assert condition(cluster, namespace, NAME, "Conflict")["reason"] == "ReplicasDelegated"
     assert warnings(cluster, namespace) == set()
     print(type_in(cluster, f"kubectl get agd,scaledobject,hpa --namespace={namespace}"))
+
+    with PodLoad(
+        cluster, namespace, f"{NAME}:{PORT}", rate_per_second=0.5, max_duration_seconds=1800, name="later"
+    ) as load:
+        hand_over_and_back(cluster, namespace)
+        assert other_than_ok(load) == {}
 
 
 def test_bad_release_undo_resize_and_leaving_lose_no_run(cluster: KindCluster, namespace: str, tmp_path: Path) -> None:
