@@ -134,8 +134,13 @@ def _switch(of: Adoption) -> Note | None:
     if of.mode == "Auto":
         return rest
     compare = of.command(f"agentscaler compare {name_of(of.agent_deployment)} --since 7d")
-    text = f"Let the dry run continue until `{compare}` says that the service is ready. To switch, {_SET_AUTO}."
-    return Note(f"{text} {rest.text}", rest.block) if rest else Note(text)
+    text = f"Let the dry run continue until `{compare}` says that the service is ready."
+    if rest is None:
+        return Note(f"{text} To switch, {_SET_AUTO}.")
+    if of.workload.owner.gitops_tool and of.workload.manifest_sets_replicas:  # Its sync would fight the operator.
+        return Note(f"{text} {rest.text}", rest.block)
+    # Unlike the steps that it prints, this command does no harm if the user runs it too early.
+    return _note(f"{text} To switch, {_SET_AUTO}. Then run this command, which prints any further step.", of.handover())
 
 
 _RULES: Final[tuple[Callable[[Adoption], Note | None], ...]] = (_restore_autoscaler, _align_count, _add_gate, _switch)
@@ -165,7 +170,7 @@ def _after_mode_auto(of: Adoption) -> Note | None:
     if by_hand := manifest_step(of):
         return by_hand
     if active := next(filter(is_active, of.workload.autoscalers), None):
-        text = f"In mode Auto, this command disables {title(active)}. Leave it in your manifests or in the chart."
+        text = f"This command disables {title(active)}. Leave it in your manifests or in the chart."
         return _note(text, of.handover())
     return None
 
@@ -178,15 +183,15 @@ def manifest_step(of: Adoption) -> Note | None:
         return _edit_autoscaler(workload)
     problem = f"The manifest of {title(workload.body)} sets replicas, so each release would reset the count."
     if owner.is_plain_helm:
-        return _release(of, f"{problem} In mode Auto, this command removes that field and any autoscaler.", "Auto")
+        return _release(of, f"{problem} This command removes that field and any autoscaler.")
     if owner.gitops_tool:
         text = (
-            f"{problem} Suspend the sync of {owner.gitops_tool} before the switch, and run this command. Remove the "
-            "field in Git, and resume the sync. For a chart, see docs/how-to/gitops.md."
+            f"{problem} To switch, suspend the sync of {owner.gitops_tool}, and run this command. In Git, remove the "
+            "field, and set the replicas to mode Auto. Then resume the sync. For a chart, see docs/how-to/gitops.md."
         )
     else:
         text = f"{problem} Run this command, remove the field from the manifest, and apply it."
-    again = " In mode Auto, run the command again to disable the autoscaler." if workload.autoscalers else ""
+    again = " Finally, run the command again to disable the autoscaler." if workload.autoscalers else ""
     return _note(text + again, of.handover())
 
 
@@ -202,19 +207,13 @@ def _edit_autoscaler(workload: Workload) -> Note | None:
     return None
 
 
-def _release(of: Adoption, text: str, mode: str = "") -> Note:
-    """Return the step that deploys the workload through `inject`, with the AgentDeployments as they are at that time.
-
-    Args:
-        of: The workload.
-        text: What the step does.
-        mode: The mode that the workload's replicas will have by then, if it changes.
-    """
+def _release(of: Adoption, text: str) -> Note:
+    """Return the step that deploys the workload through `inject`, with the AgentDeployments as they are by then."""
     owner = of.workload.owner
     losing_replicas = [
         each.workload.argument
         for each in of.deployed_together
-        if each.workload.manifest_sets_replicas and (not each.keeps_replicas or (each is of and mode == "Auto"))
+        if each.workload.manifest_sets_replicas and not each.keeps_replicas
     ]
     commands = [of.command(f"agentscaler handover {' '.join(losing_replicas)}")] if losing_replicas else []
     commands.append(f"{of.command('kubectl get agd')} -o yaml > {_EXPORT}")

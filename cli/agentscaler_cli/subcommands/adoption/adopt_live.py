@@ -127,8 +127,9 @@ class LiveAdoption:
             )
         if body is not None:
             workload = replace(self._reader.of(body), stated_port=self._port)
-            self._add_facts_and_input(draft, workload)
-            draft.next_step = next_step(Adoption(workload, draft.body(), self._cluster.context)) if has_step else None
+            advice = self._add_facts_and_input(draft, workload)
+            if has_step and not (advice and advice.lack_of_input):
+                draft.next_step = next_step(Adoption(workload, draft.body(), self._cluster.context))
         if self._has_namesake(draft):
             warning = (
                 f"Warning: AgentDeployment {draft.metadata['name']} exists. Applying this file would replace its spec, "

@@ -58,8 +58,15 @@ def test_a_manifest_that_would_enable_the_autoscaler_again_is_changed_instead(by
     assert ("selectPolicy: Disabled" in found, HANDOVER in found) == (by_git, not by_git)
 
 
+def test_a_dry_run_prints_no_release_that_would_apply_the_charts_count() -> None:
+    found = step(
+        workload("web", metadata=HELM), agent_deployment("web", "Recommend"), release(workload("web", replicas=1))
+    )
+    assert found.endswith(HANDOVER)
+
+
 def test_a_gitops_tool_is_suspended_before_the_handover_of_replicas() -> None:
-    assert "Suspend the sync of Argo CD" in step(workload("web", metadata=ARGO), AUTO, hpa())
+    assert "suspend the sync of Argo CD" in step(workload("web", metadata=ARGO), AUTO, hpa())
 
 
 @pytest.mark.parametrize(("kind", "advice"), [("Llama", "do not switch"), ("HTTPScaledObject", "Route the requests")])
