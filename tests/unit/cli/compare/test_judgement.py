@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import json
 from dataclasses import replace
 from math import inf
-from typing import Any
 
 import pytest
 
@@ -13,13 +11,11 @@ from agentscaler.api.conditions import WARNING_STATUS
 from agentscaler.core.model.policy import Mode, Objectives, QuantileObjective, ReplicaPolicy
 from agentscaler_cli.compare.differences import MAX_SECONDS, largest_differences
 from agentscaler_cli.compare.forecast import forecast
-from agentscaler_cli.compare.manifests import replicas_source
 from agentscaler_cli.compare.objectives import Verdict, judge_errors, judge_latency
 from agentscaler_cli.compare.readiness import Need, Omissions, Present, missing
 from agentscaler_cli.compare.readings import Reading
 from agentscaler_cli.compare.record import Record, record_of
 from agentscaler_cli.compare.result import Result
-from agentscaler_cli.inject.handover import LAST_APPLIED
 from tests.support.cli.readings import OWN, readings
 
 STEP_SECONDS = 15
@@ -234,25 +230,3 @@ def test_an_object_needs_a_dry_run_and_a_status() -> None:
     good = record((100, AGREED))
     assert needs(replace(present(), mode=Mode.AUTO), good) == [Need.DRY_RUN]
     assert needs(replace(present(), status={}), good) == [Need.OPERATOR]
-
-
-def owner(manager: str, operation: str = "Update", **more: str) -> dict[str, Any]:
-    return {"manager": manager, "operation": operation, "fieldsV1": {"f:spec": {"f:replicas": {}}}, **more}
-
-
-@pytest.mark.parametrize(
-    ("annotations", "entry", "source"),
-    [
-        ({}, owner("kube-controller-manager", subresource="scale"), None),
-        ({LAST_APPLIED: json.dumps({"spec": {}})}, owner("kubectl-client-side-apply"), None),
-        ({LAST_APPLIED: "{"}, owner("kubectl-edit"), None),
-        ({LAST_APPLIED: json.dumps({"spec": {"replicas": 0}})}, {}, "The last applied manifest"),
-        ({}, owner("kustomize-controller", "Apply"), "The manifest that kustomize-controller applies"),
-        ({"meta.helm.sh/release-name": "web"}, owner("helm"), "The chart of Helm release web"),
-        ({"meta.helm.sh/release-name": "web"}, owner("keda", subresource="scale"), None),
-    ],
-)
-def test_without_helms_revision_the_workload_shows_who_sets_replicas(
-    annotations: dict[str, str], entry: dict[str, Any], source: str | None
-) -> None:
-    assert replicas_source({"metadata": {"annotations": annotations, "managedFields": [entry]}}, None) == source

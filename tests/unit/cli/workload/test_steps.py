@@ -132,3 +132,11 @@ def test_each_workload_of_a_release_has_its_own_step_for_an_unnamed_port(updated
 def test_without_a_stored_manifest_the_managed_fields_show_who_sets_replicas(entry, expected: bool) -> None:
     body = workload("web", metadata={"managedFields": [entry | {"fieldsV1": {"f:spec": {"f:replicas": {}}}}]})
     assert Workload(body, among([])).manifest_sets_replicas is expected
+
+
+@pytest.mark.parametrize(
+    ("applied", "expected"), [('{"spec": {"replicas": 0}}', True), ('{"spec": {}}', False), ("{", False)]
+)
+def test_the_last_applied_manifest_shows_whether_it_sets_replicas(applied: str, expected: bool) -> None:
+    body = workload("web", metadata={"annotations": {LAST_APPLIED: applied}})
+    assert Workload(body, among([])).manifest_sets_replicas is expected
