@@ -1767,7 +1767,41 @@ spec:
               missedObjectives:
                 maxLength: 64
                 type: string
-                description: The missed objectives, separated by commas. The ObjectivesMet condition has the details.
+                description: The missed objectives, separated by commas. status.objectives has the details.
+              objectives:
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+                description: The state of each objective that applies. The ObjectivesMet condition summarizes them.
+                items:
+                  description: The state of one objective.
+                  required:
+                  - name
+                  - status
+                  type: object
+                  properties:
+                    name:
+                      description: Name of the objective in spec.objectives.
+                      maxLength: 64
+                      type: string
+                    status:
+                      description: Met unless a miss or another problem is known. Incomplete if a crash may have hidden failed
+                        runs. WorkNotVisible before the first run, and while the metrics may time other requests than the
+                        agent's work.
+                      enum:
+                      - Met
+                      - Missed
+                      - Incomplete
+                      - NoData
+                      - WorkNotVisible
+                      type: string
+                    message:
+                      maxLength: 4096
+                      type: string
+                      description: The operator's response, or the fix. Of several objectives that are WorkNotVisible, only
+                        the first has it.
               lastDecision:
                 description: The most recent decision that changed a setting or a recommendation. After 2 minutes, a lasting
                   constraint such as Paused or NoRunsYet takes its place with the summary "no change". That is replaced when
@@ -1791,12 +1825,118 @@ spec:
                     description: What changed, and why.
                     maxLength: 1024
                     type: string
+                  from:
+                    description: Previous values of the settings that changed. Omitted if none did.
+                    type: object
+                    properties:
+                      generation:
+                        type: integer
+                        description: Version number of the settings file. Pods report it once they have applied the file.
+                      replicas:
+                        type: integer
+                        description: Desired number of pods.
+                      workers:
+                        type: integer
+                        description: Concurrency limit per pod.
+                      cache:
+                        description: Cache settings of each pod.
+                        type: object
+                        properties:
+                          size:
+                            maxLength: 24
+                            type: string
+                            description: Maximum cache size, as a quantity such as 256Mi.
+                          ttlSeconds:
+                            type: integer
+                            description: Time to live of a cache entry, in seconds.
+                      circuitBreaker:
+                        description: Circuit breaker settings of each pod.
+                        type: object
+                        properties:
+                          failureRateThresholdPercent:
+                            type: integer
+                            description: The breaker opens when at least this percentage of the calls in the window failed.
+                          waitDurationInOpenStateSeconds:
+                            type: integer
+                            description: Seconds that the breaker stays open before it allows trial calls.
+                          slidingWindowSeconds:
+                            type: integer
+                            description: Seconds of completed calls to evaluate, limited to the latest 30 calls.
+                          minimumNumberOfCalls:
+                            type: integer
+                            description: Calls needed in the window before the breaker can open, capped at 30.
+                          permittedCallsInHalfOpenState:
+                            type: integer
+                            description: Number of trial calls after the wait. The breaker opens again if their failure rate
+                              reaches the threshold, and closes otherwise.
+                      maxConcurrentCalls:
+                        type: integer
+                        description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
+                  to:
+                    description: New values of the settings that changed. Omitted if none did.
+                    type: object
+                    properties:
+                      generation:
+                        type: integer
+                        description: Version number of the settings file. Pods report it once they have applied the file.
+                      replicas:
+                        type: integer
+                        description: Desired number of pods.
+                      workers:
+                        type: integer
+                        description: Concurrency limit per pod.
+                      cache:
+                        description: Cache settings of each pod.
+                        type: object
+                        properties:
+                          size:
+                            maxLength: 24
+                            type: string
+                            description: Maximum cache size, as a quantity such as 256Mi.
+                          ttlSeconds:
+                            type: integer
+                            description: Time to live of a cache entry, in seconds.
+                      circuitBreaker:
+                        description: Circuit breaker settings of each pod.
+                        type: object
+                        properties:
+                          failureRateThresholdPercent:
+                            type: integer
+                            description: The breaker opens when at least this percentage of the calls in the window failed.
+                          waitDurationInOpenStateSeconds:
+                            type: integer
+                            description: Seconds that the breaker stays open before it allows trial calls.
+                          slidingWindowSeconds:
+                            type: integer
+                            description: Seconds of completed calls to evaluate, limited to the latest 30 calls.
+                          minimumNumberOfCalls:
+                            type: integer
+                            description: Calls needed in the window before the breaker can open, capped at 30.
+                          permittedCallsInHalfOpenState:
+                            type: integer
+                            description: Number of trial calls after the wait. The breaker opens again if their failure rate
+                              reaches the threshold, and closes otherwise.
+                      maxConcurrentCalls:
+                        type: integer
+                        description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
+                  dryRun:
+                    description: The replica counts at that time. Omitted unless the replicas are in mode Recommend.
+                    required:
+                    - replicas
+                    type: object
+                    properties:
+                      replicas:
+                        description: Number of pods that the workload has.
+                        type: integer
+                      recommendedReplicas:
+                        type: integer
+                        description: Number of pods that mode Auto would use. Omitted while the load is unknown.
               records:
                 maxItems: 10
                 type: array
                 description: Up to 10 recent decisions that changed a setting, newest first.
                 items:
-                  description: A past decision that changed a setting.
+                  description: A decision.
                   required:
                   - at
                   - reason
@@ -1817,7 +1957,7 @@ spec:
                       maxLength: 1024
                       type: string
                     from:
-                      description: Previous values of the settings that changed.
+                      description: Previous values of the settings that changed. Omitted if none did.
                       type: object
                       properties:
                         generation:
@@ -1864,7 +2004,7 @@ spec:
                           type: integer
                           description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
                     to:
-                      description: New values of the settings that changed.
+                      description: New values of the settings that changed. Omitted if none did.
                       type: object
                       properties:
                         generation:
@@ -1910,6 +2050,18 @@ spec:
                         maxConcurrentCalls:
                           type: integer
                           description: 'Maximum concurrent calls to model providers per pod: its share of spec.gate.maxConcurrentCalls.'
+                    dryRun:
+                      description: The replica counts at that time. Omitted unless the replicas are in mode Recommend.
+                      required:
+                      - replicas
+                      type: object
+                      properties:
+                        replicas:
+                          description: Number of pods that the workload has.
+                          type: integer
+                        recommendedReplicas:
+                          type: integer
+                          description: Number of pods that mode Auto would use. Omitted while the load is unknown.
               memory:
                 type: object
                 x-kubernetes-preserve-unknown-fields: true

@@ -137,8 +137,29 @@ class SignalStatus(Model):
     behind the load."""
 
 
-class LastDecision(Model):
-    """The most recent decision that changed a setting or a recommendation, or that explains why none changes."""
+class ObjectiveStatus(Model):
+    """The state of one objective."""
+
+    name: _Word
+    """Name of the objective in spec.objectives."""
+    status: Literal["Met", "Missed", "Incomplete", "NoData", "WorkNotVisible"]
+    """Met unless a miss or another problem is known. Incomplete if a crash may have hidden failed runs. WorkNotVisible
+    before the first run, and while the metrics may time other requests than the agent's work."""
+    message: Annotated[str, Field(max_length=4096)] | None = None
+    """The operator's response, or the fix. Of several objectives that are WorkNotVisible, only the first has it."""
+
+
+class DryRunCounts(Model):
+    """The replica counts of a dry run."""
+
+    replicas: int
+    """Number of pods that the workload has."""
+    recommended_replicas: int | None = None
+    """Number of pods that mode Auto would use. Omitted while the load is unknown."""
+
+
+class Record(Model):
+    """A decision."""
 
     at: _Time
     """Time of the decision."""
@@ -146,15 +167,12 @@ class LastDecision(Model):
     """Machine-readable main reason for the decision."""
     summary: _Sentence
     """What changed, and why."""
-
-
-class Record(LastDecision):
-    """A past decision that changed a setting."""
-
     before: Annotated[Settings | None, Field(alias="from")] = None
-    """Previous values of the settings that changed."""
+    """Previous values of the settings that changed. Omitted if none did."""
     after: Annotated[Settings | None, Field(alias="to")] = None
-    """New values of the settings that changed."""
+    """New values of the settings that changed. Omitted if none did."""
+    dry_run: DryRunCounts | None = None
+    """The replica counts at that time. Omitted unless the replicas are in mode Recommend."""
 
 
 class OperatorStatus(Model):
@@ -208,8 +226,12 @@ class AgentDeploymentStatus(Model):
     diagnosis: _Word | None = None
     """One-word assessment of the service's capacity or bottleneck, for example Steady, ReplicaBound or MemoryBound."""
     missed_objectives: _Word | None = None
-    """The missed objectives, separated by commas. The ObjectivesMet condition has the details."""
-    last_decision: LastDecision | None = None
+    """The missed objectives, separated by commas. status.objectives has the details."""
+    objectives: Annotated[tuple[ObjectiveStatus, ...], Field(strict=False, max_length=16), _list_map("name")] | None = (
+        None
+    )
+    """The state of each objective that applies. The ObjectivesMet condition summarizes them."""
+    last_decision: Record | None = None
     """The most recent decision that changed a setting or a recommendation. After 2 minutes, a lasting constraint such
     as Paused or NoRunsYet takes its place with the summary "no change". That is replaced when the constraint ends."""
     records: Annotated[tuple[Record, ...], Field(strict=False, max_length=MAX_RECORDS)] | None = None

@@ -32,9 +32,10 @@ from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.explanation.conditions import conditions
 from agentscaler.core.explanation.diagnosis import diagnose
 from agentscaler.core.explanation.hpa import hpa_replicas
+from agentscaler.core.explanation.objectives import judge_objectives
 from agentscaler.core.explanation.summary import reason_and_summary
 from agentscaler.core.explanation.trial import lacks_recommendation
-from agentscaler.core.explanation.unseen_work import is_work_in_doubt
+from agentscaler.core.explanation.work_visibility import WITH_COMPLETE_LOAD, work_visibility
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Decision
 from agentscaler.core.model.settings import SettingName, Settings
@@ -57,7 +58,9 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
     settings = apply_modes(ctx, recommended)
     proposal = _with_manual_overrides(ctx, proposal, recommended, settings)
     state = _next_state(ctx, settings)
-    diagnosis = diagnose(ctx, proposal, settings.replicas)
+    visibility = work_visibility(ctx)
+    diagnosis = diagnose(ctx, proposal, settings.replicas, visibility)
+    objectives_met, objectives = judge_objectives(ctx, visibility)
     reason, summary = reason_and_summary(ctx, proposal, settings, diagnosis)
     work = ctx.work
     # A flag that does not apply is None instead of False, like the other optional fields of a decision.
@@ -67,7 +70,8 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         recommended=recommended,
         diagnosis=diagnosis,
         steps=proposal.steps,
-        conditions=conditions(ctx, proposal, state, settings.replicas),
+        conditions=conditions(ctx, proposal, state, settings.replicas, objectives_met),
+        objectives=objectives,
         state=state,
         reason=reason,
         summary=summary,
@@ -77,7 +81,7 @@ def conclude(ctx: DecisionContext, proposal: Proposal) -> Decision:
         is_count_requested=_is_count_requested(ctx, proposal) or None,
         from_queue=_follows_queue_totals(ctx) or None,
         is_load_unknown=lacks_recommendation(ctx) or None,
-        may_miss_work=is_work_in_doubt(ctx) or None,
+        may_miss_work=visibility not in WITH_COMPLETE_LOAD or None,
         work=work,
         # The runs that are expected when new pods are ready.
         demand_runs=work.forecast_load if work else None,

@@ -4,12 +4,16 @@ from __future__ import annotations
 
 import pytest
 
-from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
+from agentscaler.controller.status import document
+from agentscaler.core.model.target import Target
+from agentscaler.stored.decision_records import DecisionRecord, to_json
 from agentscaler_cli.subcommands.inspection.explain import explained, from_status
 from agentscaler_cli.subcommands.inspection.objectives import objective_rows
 from tests.support.cli.output import NOW, printed
+from tests.support.controller.status import inputs, outcome
 
-MESSAGE = "latency is missed. More pods did not help.\nerrorRate has no data. Map [counters]."
+MISSED = {"name": "latency", "status": "Missed", "message": "latency is missed. More pods did not help."}
+NO_DATA = {"name": "errorRate", "status": "NoData", "message": "errorRate has no data. Map [counters]."}
 STATUS = {
     "effective": {
         "objectives": {
@@ -20,7 +24,7 @@ STATUS = {
         }
     },
     "signals": [{"name": "latency", "value": "46", "health": "Fresh"}],
-    "conditions": [{"type": "ObjectivesMet", "status": "False", "reason": "ObjectiveMissed", "message": MESSAGE}],
+    "objectives": [MISSED, NO_DATA],
 }
 
 
@@ -42,7 +46,7 @@ def test_a_decision_record_gives_current_values():
     record = {
         "observation": {"signals": signals | {"queueWait": {"value": None, "health": "Empty"}}},
         "target": {"memory_limit_bytes": 2**30},
-        "decision": {"conditions": [{"type": "ObjectivesMet", "message": "No objective is missed."}]},
+        "decision": {"objectives": [{"name": name, "status": "Met"} for name in ("latency", "errorRate", "memory")]},
     }
     assert [(row.measured, row.state.plain) for row in objective_rows(STATUS, record)] == [
         ("12.00s", "Met."),
@@ -52,35 +56,69 @@ def test_a_decision_record_gives_current_values():
 
 
 def test_nothing_is_called_met_while_the_work_is_not_visible():
-    message = f"{UNSEEN_WORK} Add spec.gate."
+    unseen = [{"name": name, "status": "WorkNotVisible"} for name in ("latency", "errorRate")]
     status = STATUS | {
         "signals": [{"name": name, "value": "0", "health": "Fresh"} for name in ("latency", "errorRatio")],
-        "conditions": [{"type": "ObjectivesMet", "status": "Unknown", "reason": "NoRunsYet", "message": message}],
+        "objectives": [unseen[0] | {"message": "Add spec.gate."}, unseen[1]],
     }
-    assert [row.state.plain for row in objective_rows(status)] == [message, "Unknown, for the same reason.", "-"]
+    assert [row.state.plain for row in objective_rows(status)] == [
+        "Add spec.gate.",
+        "Unknown, for the same reason.",
+        "-",
+    ]
 
 
 @pytest.mark.parametrize(
-    ("message", "health", "measured"),
+    ("state", "health", "measured"),
     [
-        ("latency has no data. See the MetricsAvailable condition.", "Fresh", "-"),
-        (f"{UNSEEN_WORK} Add spec.gate.", "Fresh", "-"),
-        ("No objective is missed.", "Stale", "-"),
-        ("No objective is missed.", "Invalid", "-"),
-        ("latency is missed. More pods did not help.", "Partial", "10ms"),
-        (f"latency is missed. More pods did not help.\n{UNSEEN_WORK} Add spec.gate.", "Fresh", "10ms"),
-        ("errorRate has no data. Map counters.", "Fresh", "10ms"),
+        ("NoData", "Fresh", "-"),
+        ("WorkNotVisible", "Fresh", "-"),
+        ("Met", "Stale", "-"),
+        ("Met", "Invalid", "-"),
+        ("Missed", "Partial", "10ms"),
+        ("Incomplete", "Fresh", "10ms"),
+        ("Met", "Fresh", "10ms"),
     ],
 )
-def test_a_value_is_shown_only_if_it_measures_the_objective(message: str, health: str, measured: str):
+def test_a_value_is_shown_only_if_it_measures_the_objective(state: str, health: str, measured: str):
     status = STATUS | {
         "signals": [{"name": "latency", "value": "0.01", "health": health}],
-        "conditions": [{"type": "ObjectivesMet", "message": message}],
+        "objectives": [{"name": "latency", "status": state}],
     }
     latency = objective_rows(status)[0]
     assert latency.measured == measured
     assert measured != "-" or latency.state.plain != "Met."
 
 
+def test_the_status_and_the_record_of_a_real_decision_show_its_lines():
+    made = inputs({})
+    status = document.shown(made, outcome(made), "f1")
+    record = DecisionRecord(
+        "a", "b", "u", 1, NOW, {}, made.policy, Target(2, 2), made.observation, made.decision.state, made.decision
+    )
+    (message,) = (each["message"] for each in status["conditions"] if each["type"] == "ObjectivesMet")
+    assert {each["status"] for each in status["objectives"]} - {"Met"}
+    for rows in (objective_rows(status), objective_rows(status, to_json(record))):
+        assert set(message.splitlines()) <= {row.state.plain for row in rows}
+
+
+@pytest.mark.parametrize(
+    ("reason", "measured", "states"),
+    [
+        ("WithinObjectives", "12.00s", ["Met.", "-", "-"]),
+        ("ObjectiveMissed", "12.00s", ["One.\nTwo.", *["See the message above."] * 2]),
+        ("NoRunsYet", "-", ["One.\nTwo.", *["See the message above."] * 2]),
+    ],
+)
+def test_the_status_of_an_older_operator_shows_its_whole_condition(reason: str, measured: str, states: list[str]):
+    status = {
+        "effective": STATUS["effective"],
+        "signals": [{"name": "latency", "value": "12", "health": "Fresh"}],
+        "conditions": [{"type": "ObjectivesMet", "reason": reason, "message": "One.\nTwo."}],
+    }
+    rows = objective_rows(status)
+    assert (rows[0].measured, [row.state.plain for row in rows]) == (measured, states)
+
+
 def test_nothing_is_called_met_that_an_older_operator_did_not_judge():
-    assert objective_rows({**STATUS, "conditions": []}) == ()
+    assert objective_rows({"effective": STATUS["effective"], "conditions": []}) == ()

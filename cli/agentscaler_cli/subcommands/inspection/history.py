@@ -8,21 +8,23 @@ from datetime import UTC, datetime
 from typing import Annotated, Any
 
 import typer
-from pydantic import TypeAdapter
 from rich.table import Table
 
-from agentscaler.controller.status.last_decision import is_no_change
-from agentscaler.core.explanation.trial import comparison_in
-from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.wording import counted
 from agentscaler.files.manifest_objects import name_of, namespace_of
-from agentscaler.stored.settings_file import to_status
+from agentscaler.stored.changes import is_void, last_change
 from agentscaler_cli.access.cluster import Cluster
 from agentscaler_cli.access.completion import Name
 from agentscaler_cli.access.operator_records import records
 from agentscaler_cli.access.selection import agent_deployment
-from agentscaler_cli.subcommands.inspection.absent_settings import absent_settings, without_absent
-from agentscaler_cli.subcommands.inspection.trial import counts_of_record
+from agentscaler_cli.subcommands.inspection.absent_settings import absent_settings
+from agentscaler_cli.subcommands.inspection.record_changes import change_of_record
+from agentscaler_cli.subcommands.inspection.trial import (
+    TrialCounts,
+    counts_of_decision,
+    counts_of_record,
+    counts_of_status,
+)
 from agentscaler_cli.terminal.errors import CliError, fail
 from agentscaler_cli.terminal.formatting import (
     DASH,
@@ -50,7 +52,6 @@ from agentscaler_cli.terminal.options import (
     machine_readable,
 )
 
-_SETTINGS = TypeAdapter(Settings)
 _SETTING_NAMES = ("replicas", "workers", "cache", "circuitBreaker")
 
 
@@ -71,6 +72,8 @@ class Entry:
     hpa_replicas: int | None = None
     recommended_replicas: int | None = None
     """None outside a dry run, and while the load is unknown."""
+    actual_replicas: int | None = None
+    """The count with which a dry run compares its recommendation; None outside a dry run."""
     held: str = ""
     """Why the decided replica count was not applied; empty if it was."""
     source: str = "status"
@@ -134,18 +137,18 @@ def without_absent_settings(body: dict[str, Any], entries: list[Entry]) -> list[
     for entry in entries:
         hidden = absent - entry.moved_from.keys()
         moved_to = {setting: value for setting, value in entry.moved_to.items() if setting not in hidden}
-        if summary := without_absent(entry.summary, absent):
-            shown.append(replace(entry, summary=summary, moved_to=moved_to))
+        if not is_void({"from": entry.moved_from, "to": entry.moved_to}, absent):
+            shown.append(replace(entry, moved_to=moved_to))
     return shown
 
 
 def changes(entries: list[Entry]) -> list[Entry]:
     """Return the decisions that changed a setting, or would have, and those in which a count of a dry run changed."""
     shown = []
-    previous_counts = ""
+    previous_counts = None
     for entry in entries:
-        counts = comparison_in(entry.summary)
-        if entry.moved_from or entry.moved_to or entry.held or counts not in {"", previous_counts}:
+        counts = None if entry.actual_replicas is None else (entry.recommended_replicas, entry.actual_replicas)
+        if entry.moved_from or entry.moved_to or entry.held or counts not in {None, previous_counts}:
             shown.append(entry)
         previous_counts = counts
     return shown
@@ -162,11 +165,12 @@ def merged(body: dict[str, Any], kept: tuple[dict[str, Any], ...]) -> list[Entry
     # The status truncates times to seconds and shortens summaries, so match on the second and the reason.
     known = {(int(each.at), each.reason) for each in full}
     status = body.get("status") or {}
-    short = [_of_status(each) for each in status.get("records") or ()]
+    short = [_of_status(each, counts_of_decision(each)) for each in status.get("records") or ()]
     # The status lists only changes. Without the operator's records, it still has the latest finding of a dry run.
     last = status.get("lastDecision") or {}
-    if not full and is_no_change(last) and comparison_in(last["summary"]):
-        short.append(_of_status(last))
+    counts = counts_of_decision(last) or counts_of_status(body)  # Up to 0.8.0, a decision had no counts of its own.
+    if not full and last and counts and last_change(status) is None:
+        short.append(_of_status(last, counts))
     older = [each for each in short if (int(each.at), each.reason) not in known]
     return sorted([*older, *full], key=lambda each: each.at)
 
@@ -199,38 +203,35 @@ def _summary(entry: Entry) -> str:
     return f"{sentence(entry.summary)} Not applied: {entry.held}" if entry.held else entry.summary
 
 
-def _of_status(record: dict[str, Any]) -> Entry:
+def _of_status(record: dict[str, Any], counts: TrialCounts | None) -> Entry:
     return Entry(
         at=unix(record.get("at")) or 0.0,
         reason=str(record["reason"]),
         summary=str(record["summary"]),
         moved_from=dict(record.get("from") or {}),
         moved_to=dict(record.get("to") or {}),
+        recommended_replicas=counts.recommended if counts else None,
+        actual_replicas=counts.actual if counts else None,
     )
 
 
 def _of_record(record: dict[str, Any]) -> Entry:
     decision = record["decision"]
-    before, after = (to_status(_SETTINGS.validate_python(decision[each])) for each in ("current", "settings"))
-    held = str(record.get("held") or "")
-    trial = counts_of_record(record)
-    moved = [
-        setting
-        for setting in _SETTING_NAMES
-        if before.get(setting) != after.get(setting) and not (held and setting == "replicas")
-    ]
+    change = change_of_record(record)
+    counts = counts_of_record(record)
     return Entry(
         at=float(record["now"]),
         reason=str(decision["reason"]),
         summary=str(decision["summary"]),
         diagnosis=str(decision["diagnosis"]),
-        moved_from={setting: before[setting] for setting in moved if setting in before},
-        moved_to={setting: after[setting] for setting in moved if setting in after},
+        moved_from=change["from"],
+        moved_to=change["to"],
         forecast_runs=decision.get("demand_runs"),
         margin_runs=decision.get("margin_runs"),
         hpa_replicas=decision.get("hpa_replicas"),
-        recommended_replicas=trial.recommended if trial else None,
-        held=held,
+        recommended_replicas=counts.recommended if counts else None,
+        actual_replicas=counts.actual if counts else None,
+        held=str(record.get("held") or ""),
         source="operator",
     )
 

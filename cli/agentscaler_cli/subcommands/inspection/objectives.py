@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from rich.table import Table
 from rich.text import Text
 
-from agentscaler.api.conditions import ConditionType
+from agentscaler.api.conditions import ConditionType, Reason
 from agentscaler.core.estimators.slo.definitions import OBJECTIVES
-from agentscaler.core.explanation.unseen_work import UNSEEN_WORK
+from agentscaler.core.model.decision import ObjectiveState
 from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.observation import Health
 from agentscaler_cli.terminal.formatting import DASH, plain_table, quantity
 
-_SAME_REASON = "Unknown, for the same reason."
+_UNJUDGED = frozenset({ObjectiveState.NO_DATA, ObjectiveState.WORK_NOT_VISIBLE})
 
 
 class ObjectiveRow(NamedTuple):
@@ -33,41 +33,47 @@ def objective_rows(status: Mapping[str, Any], record: Mapping[str, Any] | None =
         signals, limit = {each["name"]: each for each in status.get("signals") or ()}, None
     else:
         signals, limit = record["observation"]["signals"], record["target"].get("memory_limit_bytes")
-    conditions = (record["decision"] if record else status).get("conditions") or ()
-    message = next((each["message"] for each in conditions if each["type"] == ConditionType.OBJECTIVES_MET), None)
+    reports = {each["name"]: each for each in _reports(status, record)}
     given = (status.get("effective") or {}).get("objectives") or {}
     measured = {name: signals.get(definition.signal, {}) for name, definition in OBJECTIVES.items()}
     # Every object has a default objective for queue wait, but only a gate or the agent contract measures it.
     has_queue = measured[Objective.QUEUE_WAIT].get("health", Health.EMPTY) != Health.EMPTY
     names = [name for name in OBJECTIVES if name in given and (name is not Objective.QUEUE_WAIT or has_queue)]
-    if not message or not names:
+    if not reports:
         return ()
-    lines = _lines_by_objective(message, names)
-    values = {name: _value(name, measured[name], lines.get(name, "")) for name in names}
-    return tuple(_row(name, given[name], values[name], limit, lines.get(name)) for name in names)
+    rows: list[ObjectiveRow] = []
+    for name in names:
+        row = _row(name, given[name], measured[name], limit, reports.get(name, {}))
+        is_repeated = bool(rows) and reports.get(name, {}).get("message") == rows[0].state.plain
+        rows.append(row._replace(state=Text("See the message above.", style="yellow")) if is_repeated else row)
+    return tuple(rows)
 
 
-def _value(name: Objective, signal: Mapping[str, Any], line: str) -> float | str | None:
+def _reports(status: Mapping[str, Any], record: Mapping[str, Any] | None) -> Sequence[Mapping[str, Any]]:
+    """Return the state of each objective, which a decision record and the status have in the same form."""
+    source = status if record is None else record["decision"]
+    if reports := source.get("objectives"):
+        return list(reports)
+    # Up to 0.8.0, the operator wrote only the condition, whose message covers all objectives.
+    conditions = source.get("conditions") or ()
+    condition = next((each for each in conditions if each["type"] == ConditionType.OBJECTIVES_MET), None)
+    if condition is None:
+        return []
+    if condition["reason"] == Reason.WITHIN_OBJECTIVES:
+        return [{"name": name, "status": ObjectiveState.MET} for name in OBJECTIVES]
+    is_unseen = condition["reason"] in {Reason.WORK_NOT_VISIBLE, Reason.NO_RUNS_YET}
+    state = ObjectiveState.WORK_NOT_VISIBLE if is_unseen else None
+    return [{"name": name, "status": state, "message": condition["message"]} for name in OBJECTIVES]
+
+
+def _value(signal: Mapping[str, Any], report: Mapping[str, Any]) -> float | str | None:
     """Return the value of an objective's signal, or None if the operator does not take it for a measurement.
 
     A signal can have a value that says nothing about the runs. For example, the latency of an agent whose runs are not
     visible is that of its probes.
     """
-    is_unjudged = line.startswith((f"{name} has no data", UNSEEN_WORK, _SAME_REASON))
     is_untrusted = signal.get("health") in {Health.STALE, Health.INVALID, Health.ERROR}
-    return None if is_unjudged or is_untrusted else signal.get("value")
-
-
-def _lines_by_objective(message: str, names: list[Objective]) -> dict[Objective, str]:
-    """Assign the lines of the ObjectivesMet condition to the objectives that they concern."""
-    lines = message.splitlines()
-    own = {name: line for name in names for line in lines if line.startswith(f"{name} ")}
-    unseen = next((line for line in lines if line.startswith(UNSEEN_WORK)), None)
-    if unseen is None:
-        return own
-    # The values that are measured on other requests than the agent's work must not be shown as met.
-    of_runs = [name for name in names if name is not Objective.MEMORY and name not in own]
-    return dict.fromkeys(of_runs[1:], _SAME_REASON) | dict.fromkeys(of_runs[:1], unseen) | own
+    return None if report.get("status") in _UNJUDGED or is_untrusted else signal.get("value")
 
 
 def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
@@ -79,8 +85,9 @@ def objective_table(rows: tuple[ObjectiveRow, ...]) -> Table:
 
 
 def _row(
-    name: Objective, given: Mapping[str, Any], value: float | str | None, limit: int | None, line: str | None
+    name: Objective, given: Mapping[str, Any], signal: Mapping[str, Any], limit: int | None, report: Mapping[str, Any]
 ) -> ObjectiveRow:
+    value = _value(signal, report)
     measured = quantity(OBJECTIVES[name].signal, value)
     if "quantile" in given:
         most = given["targetMilliseconds"] / 1000
@@ -90,8 +97,10 @@ def _row(
     if name is Objective.MEMORY and value is not None and limit:
         measured = f"{float(value) / limit:.0%} ({measured})"
         value = float(value) / limit
-    if line:
-        state = Text(line, style="yellow")
+    if report.get("message"):
+        state = Text(report["message"], style="yellow")
+    elif report.get("status") == ObjectiveState.WORK_NOT_VISIBLE:
+        state = Text("Unknown, for the same reason.", style="yellow")
     elif value is None:
         state = Text(DASH)
     elif (limit or name is not Objective.MEMORY) and float(value) > most:

@@ -36,6 +36,12 @@ def counts_of_status(body: Mapping[str, Any]) -> TrialCounts | None:
     return TrialCounts((status.get("recommended") or {}).get("replicas"), actual)
 
 
+def counts_of_decision(decision: Mapping[str, Any]) -> TrialCounts | None:
+    """Return the counts of `status.lastDecision` or of an entry of `status.records`, or None if it has none."""
+    counts = decision.get("dryRun")
+    return None if counts is None else TrialCounts(counts.get("recommendedReplicas"), counts["replicas"])
+
+
 def counts_of_record(record: Mapping[str, Any]) -> TrialCounts | None:
     """Return the counts in a decision record, or None outside a dry run."""
     if record["policy"]["replicas"]["mode"] != Mode.RECOMMEND:

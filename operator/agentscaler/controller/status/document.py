@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from copy import deepcopy
 from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
@@ -22,9 +23,9 @@ from agentscaler.core.explanation.metrics import UNMEASURED
 from agentscaler.core.model import values
 from agentscaler.core.model.decision import Decision, Diagnosis
 from agentscaler.core.model.observation import Health, Observation
-from agentscaler.core.model.settings import SettingName, Settings
+from agentscaler.core.model.settings import Settings
 from agentscaler.core.model.state import ControllerState
-from agentscaler.stored import settings_file, stored_state
+from agentscaler.stored import changes, settings_file, stored_state
 
 MAX_RECORDS: Final = 10
 MAX_STATUS_BYTES: Final = 11 * 1024
@@ -95,6 +96,7 @@ def shown(inputs: Inputs, outcome: Outcome, fingerprint: str) -> dict[str, Any]:
         "appliedGeneration": outcome.delivered.applied or old.get("appliedGeneration"),
         "diagnosis": str(Diagnosis.UNKNOWN) if outcome.problem and outcome.problem.stalled else old.get("diagnosis"),
         "missedObjectives": ",".join(inputs.missed_objectives) or None,
+        "objectives": _objectives(inputs),
         "lastDecision": old.get("lastDecision"),
         "records": old.get("records"),
         "signals": _signals(inputs.observation, decision) if decision is not None else old.get("signals"),
@@ -132,7 +134,7 @@ def is_urgent(new: Mapping[str, Any], old: Mapping[str, Any]) -> bool:
     flips = [_statuses(each) for each in (new, old)]
     is_new = new.get("lastDecision") != old.get("lastDecision") and bool(old.get("appliedGeneration"))
     advises = new.get("recommended") != old.get("recommended")
-    moved = is_new and (advises or not last_decision.is_no_change(new.get("lastDecision") or {}))
+    moved = is_new and (advises or changes.last_change(new) is not None)
     ordered = stored_state.stored_replica_requests(old) not in ({}, stored_state.stored_replica_requests(new))
     return moved or ordered or flips[0] != flips[1]
 
@@ -244,23 +246,23 @@ def _decided(inputs: Inputs, decision: Decision, outcome: Outcome, old: Mapping[
     is_due = changed or advises or "lastDecision" not in old or last_decision.is_outdated(inputs)
     if not inputs.is_new_decision or not is_due:
         return parts
-    head = {"at": now, "reason": str(decision.reason), "summary": decision.summary[:_SENTENCE]}
-    moved = {**head, **_moves(decision.current, outcome.applied(decision))} if changed else None
+    last: dict[str, Any] = {"at": now, "reason": str(decision.reason), "summary": decision.summary[:_SENTENCE]}
+    if counts := last_decision.dry_run_counts(inputs, decision):
+        last["dryRun"] = counts
+    if changed:
+        last |= changes.from_and_to(decision.current, outcome.applied(decision))
     records = [each for each in old.get("records") or () if not last_decision.is_void(each, inputs)]
-    return parts | {
-        "lastDecision": head,
-        "records": ([moved] if moved else []) + records[: MAX_RECORDS - bool(moved)],
-    }
+    return parts | {"lastDecision": last, "records": [last, *records][:MAX_RECORDS] if changed else records}
 
 
-def _moves(current: Settings, settings: Settings) -> dict[str, Any]:
-    """Return the values before and after, for the settings that changed."""
-    before, after = settings_file.to_status(current), settings_file.to_status(settings)
-    changed = [str(setting) for setting in SettingName if before.get(str(setting)) != after.get(str(setting))]
-    return {
-        "from": {setting: before[setting] for setting in changed if setting in before},
-        "to": {setting: after[setting] for setting in changed if setting in after},
-    }
+def _objectives(inputs: Inputs) -> list[dict[str, str]] | None:
+    """Return `status.objectives`. It changes with the ObjectivesMet condition, and so causes no write of its own."""
+    if inputs.decision is None:
+        return deepcopy(inputs.record.status.get("objectives"))  # `_within_size` shortens messages in place.
+    return [
+        {"name": str(each.name), "status": str(each.status)} | ({"message": each.message} if each.message else {})
+        for each in inputs.decision.objectives
+    ]
 
 
 def _signals(observation: Observation, decision: Decision) -> list[dict[str, Any]]:
@@ -304,9 +306,9 @@ def _within_size(status: dict[str, Any]) -> dict[str, Any]:
         if _size(status) > MAX_STATUS_BYTES:
             status.pop(key, None)
     for length in (256, 128, 64):
-        for condition in status.get("conditions") or ():
-            if _size(status) > MAX_STATUS_BYTES:
-                condition["message"] = condition["message"][:length]
+        for each in (*status.get("objectives", ()), *status.get("conditions", ())):
+            if "message" in each and _size(status) > MAX_STATUS_BYTES:
+                each["message"] = each["message"][:length]
     return status
 
 

@@ -13,9 +13,8 @@ from typing import Any, Final
 from agentscaler.api.conditions import Reason
 from agentscaler.controller.status.facts import Inputs
 from agentscaler.core.constraints.causes import Cause
-from agentscaler.core.explanation.summary import NO_CHANGE
-from agentscaler.core.explanation.trial import comparison_in
 from agentscaler.core.model.decision import Decision
+from agentscaler.stored import changes
 
 LASTING_CONSTRAINTS: Final = frozenset(
     {
@@ -39,31 +38,30 @@ def is_outdated(inputs: Inputs) -> bool:
     decision = inputs.decision
     if not stored or decision is None or decision.changed:
         return False
-    if any(each.get("at") == stored.get("at") and is_void(each, inputs) for each in status.get("records") or ()):
+    change = changes.last_change(status)
+    if change is not None and is_void(change, inputs):
         return True
-    if comparison_in(str(stored.get("summary"))) != comparison_in(decision.summary):
+    if stored.get("dryRun") != dry_run_counts(inputs, decision):
         return True  # One count of a dry run has changed, or the dry run has begun or ended.
-    is_constrained = is_no_change(stored) and stored.get("reason") != Reason.STEADY
+    is_constrained = change is None and stored.get("reason") != Reason.STEADY
     if is_constrained and status.get("observedGeneration") != inputs.record.generation:
         return True  # The summary may quote the old spec, and the status is written anyway.
-    if decision.reason == stored.get("reason") and is_no_change(stored):
+    if decision.reason == stored.get("reason") and change is None:
         return False
     return (is_constrained or _is_lasting(decision)) and _has_been_shown(stored, inputs.now)
 
 
-def is_no_change(stored: Mapping[str, Any]) -> bool:
-    """Return whether a stored decision has changed no setting."""
-    return str(stored.get("summary")).startswith(NO_CHANGE)
+def dry_run_counts(inputs: Inputs, decision: Decision) -> dict[str, int] | None:
+    """Return the field `dryRun` of a decision in the status, or None outside a dry run."""
+    if not inputs.is_trial:
+        return None
+    counts = {"replicas": decision.settings.replicas, "recommendedReplicas": decision.recommended_replicas}
+    return {name: count for name, count in counts.items() if count is not None}
 
 
 def is_void(record: Mapping[str, Any], inputs: Inputs) -> bool:
-    """Return whether a record only gave first values to settings that the pods turn out not to have.
-
-    The first decision can precede the recognition of an exporter, and then assumes a cache and a circuit breaker.
-    """
-    absent = inputs.resolved.absent if inputs.resolved is not None else frozenset()
-    settings = record.get("to") or {}
-    return bool(settings) and not record.get("from") and absent.issuperset(settings)
+    """Return whether a record only gave first values to settings that this object does not have."""
+    return inputs.resolved is not None and changes.is_void(record, inputs.resolved.absent)
 
 
 def _is_lasting(decision: Decision) -> bool:

@@ -29,7 +29,7 @@ from agentscaler.core.estimators.removal.longest_run import outlasts_grace_perio
 from agentscaler.core.estimators.startup import blocking_pod
 from agentscaler.core.explanation.leak import memory_leak
 from agentscaler.core.explanation.metrics import metrics_available
-from agentscaler.core.explanation.objectives import objective_unreachable, objectives_met
+from agentscaler.core.explanation.objectives import objective_unreachable
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.policy import Mode
 from agentscaler.core.model.state import ControllerState
@@ -37,14 +37,14 @@ from agentscaler.core.sizing.proposal import Proposal
 
 
 def conditions(
-    ctx: DecisionContext, proposal: Proposal, state: ControllerState, replicas: int
+    ctx: DecisionContext, proposal: Proposal, state: ControllerState, replicas: int, objectives_met: Condition
 ) -> tuple[Condition, ...]:
     """Return the conditions of a decision that results in this state and this replica count."""
     always_present = (
         _scaling_active(ctx, proposal),
         metrics_available(ctx),
         _scaling_limited(ctx, proposal, state),
-        objectives_met(ctx),
+        objectives_met,
         objective_unreachable(ctx),
         _uneven_load(ctx),
     )

@@ -21,6 +21,8 @@ Terms:
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.estimators.bottleneck import bounds as bottleneck
@@ -73,7 +75,7 @@ def reason_and_summary(
 
     changes: list[str] = []
     causes: list[tuple[Reason, str]] = []
-    for setting in changed:
+    for setting in _worth_naming(ctx, changed):
         before = describe(ctx.live, setting)
         after = describe(settings, setting)
         changes.append(f"{setting} {_or_unset(before)} -> {_or_unset(after)}")
@@ -87,6 +89,16 @@ def reason_and_summary(
     if is_trial:
         distinct_clauses.append(_comparison(ctx, proposal, settings))
     return main_reason, f"{', '.join(changes)}: {'; '.join(distinct_clauses)}"
+
+
+def _worth_naming(ctx: DecisionContext, changed: Sequence[SettingName]) -> Sequence[SettingName]:
+    """Leave out the first values of a cache and a circuit breaker that may not exist, unless nothing else changes.
+
+    The first decision precedes all metrics, so it gives both settings a value in case the agent reads them.
+    """
+    if ctx.state.settings is not None or ctx.policy.has_inbound_gate:
+        return changed
+    return [each for each in changed if each not in {SettingName.CACHE, SettingName.CIRCUIT_BREAKER}] or changed
 
 
 def _or_unset(value: int | str | None) -> int | str:

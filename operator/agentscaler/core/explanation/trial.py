@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-import re
-from typing import Final
-
 from agentscaler.core.estimators.demand import sleep
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.wording import counted
-
-_COMPARISON: Final = re.compile(r"(?:would use \d+|no recommendation), has \d+ replicas?")
 
 
 def lacks_recommendation(ctx: DecisionContext) -> bool:
@@ -21,9 +16,3 @@ def comparison(recommended: int | None, replicas: int) -> str:
     """Return a clause such as "would use 6, has 4 replicas". `recommended` is None while the load is unknown."""
     advice = "no recommendation" if recommended is None else f"would use {recommended}"
     return f"{advice}, has {counted(replicas, 'replica')}"
-
-
-def comparison_in(summary: str) -> str:
-    """Return the `comparison` in the summary of a decision, or "" if the decision is not one of a dry run."""
-    found = _COMPARISON.search(summary)
-    return found[0] if found else ""

@@ -1,7 +1,7 @@
 """What the user reads if the metrics may not show the work: the cause, and how to make that work visible.
 
 The text is a line of the ObjectivesMet condition, because objectives that are measured on other requests than the
-agent's work are not known to be met. `estimators.demand.seen_work` finds the causes. This module chooses the words.
+agent's work are not known to be met. `work_visibility` finds the cause. This module chooses the words.
 
 For example, a service behind a gate answers 202 and works in a task. The user is told to list its model providers, so
 that the gate can count the tasks by their calls.
@@ -13,11 +13,12 @@ from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
 from agentscaler.core.estimators.demand import proof, seen_work
+from agentscaler.core.explanation.work_visibility import WorkVisibility
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.wording import rounded
 
 UNSEEN_WORK = "Objectives cannot be judged."
-"""The start of the line, by which the command line tells it from the lines about single objectives."""
+"""The start of the line."""
 _ADVISED_FACTOR = 10
 """The advised latency target of a quick service, in request durations. The limit of 30 would leave no margin."""
 _COUNT_CALLS = "set spec.gate.providers, and set spec.tuning.workers.initial to the runs that a pod executes at once"
@@ -71,23 +72,20 @@ class UnseenWork(NamedTuple):
     message: str
 
 
-def unseen_work(ctx: DecisionContext) -> UnseenWork | None:
-    """Return the most specific cause for which the objectives may miss the work, or None if there is none."""
-    if seen_work.has_uncounted_jobs(ctx):
-        message = _EARLY_RESPONSES if ctx.policy.has_inbound_gate else _ACCEPTED_REQUESTS
-        return UnseenWork(Reason.WORK_NOT_VISIBLE, message)
-    # After a rollout, the objectives are still judged by runs that may be the old release's.
-    if not ctx.state.has_seen_run and not proof.has_completed_runs(ctx):
-        return UnseenWork(Reason.NO_RUNS_YET, _no_run_seen(ctx))
-    if seen_work.have_runs_stopped(ctx):
-        message = _STOPPED_WITHOUT_GAUGE if seen_work.may_hang_unseen(ctx) else _STOPPED_WITH_GAUGE
-        return UnseenWork(Reason.WORK_NOT_VISIBLE, message)
-    return None
-
-
-def is_work_in_doubt(ctx: DecisionContext) -> bool:
-    """Return whether the load may omit work: the release has shown no run, or there is a sign of unseen work."""
-    return not ctx.state.has_seen_run or seen_work.has_uncounted_jobs(ctx) or seen_work.may_hang_unseen(ctx)
+def unseen_work(ctx: DecisionContext, visibility: WorkVisibility) -> UnseenWork | None:
+    """Return why the objectives may miss the work, or None if they can be judged."""
+    match visibility:
+        case WorkVisibility.EARLY_RESPONSES:
+            message = _EARLY_RESPONSES if ctx.policy.has_inbound_gate else _ACCEPTED_REQUESTS
+            return UnseenWork(Reason.WORK_NOT_VISIBLE, message)
+        case WorkVisibility.USED_WITHOUT_RUN | WorkVisibility.NO_RUN:
+            return UnseenWork(Reason.NO_RUNS_YET, _no_run_seen(ctx))
+        case WorkVisibility.STOPPED:
+            return UnseenWork(Reason.WORK_NOT_VISIBLE, _STOPPED_WITHOUT_GAUGE)
+        case WorkVisibility.HANGING:
+            return UnseenWork(Reason.WORK_NOT_VISIBLE, _STOPPED_WITH_GAUGE)
+        case WorkVisibility.NEW_RELEASE | WorkVisibility.VISIBLE:
+            return None
 
 
 def _no_run_seen(ctx: DecisionContext) -> str:

@@ -21,6 +21,7 @@ from enum import StrEnum
 
 from agentscaler.api.conditions import Condition, Reason
 from agentscaler.core.model.load import Work
+from agentscaler.core.model.misses import Objective
 from agentscaler.core.model.settings import SettingName, Settings
 from agentscaler.core.model.state import ControllerState
 
@@ -100,6 +101,29 @@ class Basis:
     """The explanation for the user."""
 
 
+class ObjectiveState(StrEnum):
+    """What is known about one objective."""
+
+    MET = "Met"
+    MISSED = "Missed"
+    INCOMPLETE = "Incomplete"
+    """Its value may omit runs."""
+    NO_DATA = "NoData"
+    WORK_NOT_VISIBLE = "WorkNotVisible"
+    """Its value may be measured on other requests than the agent's work."""
+
+
+@dataclass(frozen=True, slots=True)
+class ObjectiveReport:
+    """The state of one objective."""
+
+    name: Objective
+    status: ObjectiveState
+    message: str = ""
+    """The lines of the ObjectivesMet condition that concern it. Only the first objective has a line that several share.
+    """
+
+
 @dataclass(frozen=True, slots=True)
 class Decision:
     """The result of `decide`: the new settings, their explanation, and the state for the next decision."""
@@ -162,6 +186,8 @@ class Decision:
     """True if not even a lower bound of the load is known. `recommended` then does not follow from the load."""
     may_miss_work: bool | None = None
     """True if the metrics are not known to show the work of the pods, so that the load may be too low."""
+    objectives: tuple[ObjectiveReport, ...] = ()
+    """The state of each objective that applies; empty in the records of older versions."""
 
     @property
     def recommended_replicas(self) -> int | None:

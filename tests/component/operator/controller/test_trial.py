@@ -111,6 +111,7 @@ async def test_every_output_compares_the_two_counts(stage: Stage, monkeypatch: p
         assert gauges(stage) == [6, count, 1]
         assert stage.status()["recommended"]["replicas"] == 6
         assert f"would use 6, has {count} replicas" in stage.status()["lastDecision"]["summary"]
+        assert stage.status()["lastDecision"]["dryRun"] == {"replicas": count, "recommendedReplicas": 6}
     assert [run(stage, "history").count(f"would use 6, has {count}") for count in (4, 5, 6)] == [1, 1, 1]
 
 

@@ -19,7 +19,8 @@ from tests.support.core.worlds import START
 
 Status = dict[str, Any]
 AT = document.rfc3339(START)
-SCALED = {"at": AT, "reason": "Demand", "summary": "replicas 3 -> 2: the load needs 2 replicas"}
+SCALED_BY_0_8 = {"at": AT, "reason": "Demand", "summary": "replicas 3 -> 2: the load needs 2 replicas"}
+SCALED = SCALED_BY_0_8 | {"from": {"replicas": 3}, "to": {"replicas": 2}}
 
 
 def constrained(old: Status, reason: Reason, seconds: float, why: str = "why") -> Inputs:
@@ -50,7 +51,7 @@ def test_a_constraint_leaves_the_status_when_it_has_ended() -> None:
 
 @pytest.mark.parametrize("reason", sorted(LASTING_CONSTRAINTS))
 def test_a_lasting_constraint_replaces_a_change_which_stays_in_the_records(reason: Reason) -> None:
-    records = [SCALED | {"from": {"replicas": 3}, "to": {"replicas": 2}}]
+    records = [SCALED]
     old = after({"lastDecision": SCALED, "records": records}, reason, SHOWN_SECONDS - 1)
     assert old["lastDecision"] == SCALED
     new = after(old, reason)
@@ -61,6 +62,15 @@ def test_a_lasting_constraint_replaces_a_change_which_stays_in_the_records(reaso
 def test_a_brief_constraint_causes_no_write(reason: Reason) -> None:
     for old in (after({}, Reason.STEADY, 0), after({"lastDecision": SCALED}, Reason.STEADY, 0)):
         assert not document.needs_write(after(old, reason, 3600), old)
+
+
+def test_a_change_that_an_older_version_stored_stays_and_the_new_fields_cause_no_write() -> None:
+    old = after({"lastDecision": SCALED_BY_0_8, "records": [SCALED]}, Reason.STEADY, 0)
+    del old["objectives"]
+    new = after(old, Reason.STEADY, 3600)
+    assert new["lastDecision"] == SCALED_BY_0_8
+    assert new["objectives"]
+    assert not document.needs_write(new, old)
 
 
 def test_the_minimum_of_the_spec_does_not_replace_a_change() -> None:

@@ -319,7 +319,7 @@ def test_condition_flips_and_scaling_are_urgent_but_pod_counts_are_not() -> None
     assert not document.is_urgent(build(inputs(old, seen=live(3, 2))), old)
     problem = Problem(Reason.FORBIDDEN, "may not", stalled=True)
     assert document.is_urgent(build(inputs(old), problem=problem), old)
-    assert document.is_urgent({**old, "lastDecision": {"at": "later"}}, old)
+    assert document.is_urgent({**old, "lastDecision": {"at": "later", "to": {"replicas": 9}}}, old)
 
 
 def test_signal_values_are_rounded() -> None:

@@ -7,7 +7,6 @@ from dataclasses import replace
 import pytest
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.explanation.trial import comparison, comparison_in
 from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.policy import Mode, WorkerPolicy
 from agentscaler.core.model.state import ControllerState
@@ -70,10 +69,3 @@ def test_a_queue_that_has_shown_no_job_may_have_the_wrong_name() -> None:
     assert any("check the queue's name" in each.message for each in empty.conditions)
     run(loop, seen(0, running=1), decisions=1)
     assert not run(loop, seen(0)).may_miss_work
-
-
-@pytest.mark.parametrize(("recommended", "replicas"), [(6, 4), (None, 1), (0, 12)])
-def test_the_comparison_is_found_in_a_summary(recommended: int | None, replicas: int) -> None:
-    clause = comparison(recommended, replicas)
-    assert comparison_in(f"workers 2 -> 3: a pod has room; {clause}") == clause
-    assert comparison_in("no change: the service has 4 replicas") == ""

@@ -53,7 +53,8 @@ def test_constraint_messages_are_singular_for_one(cause: Cause) -> None:
 
 
 def test_first_summary_names_unset_values_and_its_cause_once() -> None:
-    summary = Loop().tick().summary
+    assert Loop().tick().summary == "workers unset -> 4: initial values", "only a gate is known to have a cache"
+    summary = Loop(policy=replace(POLICY, has_inbound_gate=True)).tick().summary
     assert "cache unset -> 181Mi, 600s" in summary
     assert "circuitBreaker unset -> 50%, 30s, 1 trial" in summary
     assert summary.endswith(": initial values")
