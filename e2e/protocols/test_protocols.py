@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from agentscaler_gate.work.jobs import QUIET_SECONDS, UNSEEN_SECONDS
+from agentscaler_gate.work.jobs import ASSUMED_LOAD_SECONDS, QUIET_SECONDS
 from e2e.protocols.pod import Pod, pod
 from e2e.protocols.workers import WORKERS
 from harness.process import WAIT_TIMEOUT_SECONDS
@@ -67,7 +67,7 @@ def test_a_drain_waits_for_a_silent_run_that_a_langgraph_command_started(pod: Po
     pod.start("langgraph", "langgraph-commands", jobs)
     pod.wait_for_files("started-*", jobs)
     time.sleep(QUIET_SECONDS)  # the event streams are now idle
-    pod.drain(jobs, within_seconds=UNSEEN_SECONDS)
+    pod.drain(jobs, within_seconds=ASSUMED_LOAD_SECONDS)
 
 
 @pytest.mark.parametrize("transport", ["polling", "websocket", "upgrade"])

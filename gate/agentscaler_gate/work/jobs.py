@@ -17,7 +17,7 @@ from typing import Final
 from agentscaler_gate.protocols.answers import LONGEST_SILENCE_SECONDS
 from agentscaler_gate.work.outlook import WEAK_SIGN_SECONDS, Outlook
 
-UNSEEN_SECONDS: Final = 60.0
+ASSUMED_LOAD_SECONDS: Final = 60.0
 """How long work counts as load when the gate cannot see its end."""
 QUIET_SECONDS: Final = 15.0
 """How long work counts as load after its last event, message or provider call. It bridges short pauses."""
@@ -61,7 +61,7 @@ class Jobs:
         for job in self._jobs.values():
             yield Outlook(job.load_until, job.unseen_until, job.unseen_until if is_stated else -math.inf)
 
-    def accepted(self, key: Hashable, ids: Iterable[str] = (), load_seconds: float = UNSEEN_SECONDS) -> None:
+    def accepted(self, key: Hashable, ids: Iterable[str] = (), load_seconds: float = ASSUMED_LOAD_SECONDS) -> None:
         """Record a job that the agent has begun."""
         now = self._clock()
         unseen_seconds = self._longest_seconds or LONGEST_SILENCE_SECONDS
@@ -82,7 +82,7 @@ class Jobs:
         those.
         """
         if (job := self._jobs.get(key)) is not None:
-            job.load_until = self._clock() + UNSEEN_SECONDS
+            job.load_until = self._clock() + ASSUMED_LOAD_SECONDS
             self._renew(job)
             self._add(key, job)
 

@@ -31,10 +31,10 @@ from agentscaler.core.estimators.removal.drain import cut_budget_after
 from agentscaler.core.estimators.startup import starting_pods
 from agentscaler.core.explanation.conditions import conditions
 from agentscaler.core.explanation.diagnosis import diagnose
+from agentscaler.core.explanation.dry_run import lacks_recommendation
 from agentscaler.core.explanation.hpa import hpa_replicas
 from agentscaler.core.explanation.objectives import judge_objectives
 from agentscaler.core.explanation.summary import reason_and_summary
-from agentscaler.core.explanation.trial import lacks_recommendation
 from agentscaler.core.explanation.work_visibility import WITH_COMPLETE_LOAD, work_visibility
 from agentscaler.core.model.context import DecisionContext, Knowledge
 from agentscaler.core.model.decision import Decision

@@ -1,4 +1,4 @@
-"""Queries what the pods of one release show of their runs. See `core.estimators.demand.proof`."""
+"""Queries what the pods of one release show of their runs. See `core.estimators.demand.first_run`."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from agentscaler_gate.inbound.progress import Progress
 from agentscaler_gate.protocols.events import Event, Events
 from agentscaler_gate.protocols.polling import MAX_SESSIONS
 from agentscaler_gate.protocols.socket_activity import SocketActivity
-from agentscaler_gate.work.jobs import QUIET_SECONDS, UNSEEN_SECONDS
+from agentscaler_gate.work.jobs import ASSUMED_LOAD_SECONDS, QUIET_SECONDS
 from agentscaler_runtime.json_rpc import Message
 from tests.support.gate.work import Pod
 
@@ -64,7 +64,7 @@ def test_provider_calls_outside_of_runs_are_work() -> None:
 def test_a_202_is_work_that_provider_calls_extend() -> None:
     pod = Pod()
     pod.finish(pod.open("/jobs", run=True), 202)
-    assert (pod.after(UNSEEN_SECONDS - 1), pod.early) == (1, 1)
+    assert (pod.after(ASSUMED_LOAD_SECONDS - 1), pod.early) == (1, 1)
     pod.running = 1  # another run hides the call
     with pod.work.provider_call():
         pod.running = 0
@@ -121,10 +121,10 @@ def test_a_gradio_job_is_work_until_its_stream_ends() -> None:
 def test_an_a2a_task_is_work_until_a_poll_shows_its_end(working: str, done: str) -> None:
     pod = Pod()
     pod.finish(pod.open("/", run=True), body={"result": {"task": task(working)}})
-    assert (pod.after(UNSEEN_SECONDS - 1), pod.early) == (1, 1)
+    assert (pod.after(ASSUMED_LOAD_SECONDS - 1), pod.early) == (1, 1)
     for name in ("t", "of another pod"):
         pod.finish(pod.open("/"), body={"result": task(working, name)})
-    assert pod.after(UNSEEN_SECONDS - 1) == 1
+    assert pod.after(ASSUMED_LOAD_SECONDS - 1) == 1
     pod.finish(pod.open("/"), body={"result": task(done)})
     assert pod.after(0) == 0
 
@@ -149,10 +149,10 @@ def test_a_langgraph_background_run_is_work_until_it_is_joined() -> None:
 def test_a_run_that_a_langgraph_command_starts_is_work() -> None:
     pod = Pod()
     pod.finish(pod.open("/threads/t/commands", run=True), body={"type": "success", "id": 1, "result": {"run_id": "r"}})
-    assert (pod.after(UNSEEN_SECONDS - 1), pod.after(1), pod.early) == (1, 0, 1)
+    assert (pod.after(ASSUMED_LOAD_SECONDS - 1), pod.after(1), pod.early) == (1, 0, 1)
 
 
-@pytest.mark.parametrize(("left_after", "remaining"), [(4, 11), (20, UNSEEN_SECONDS)])
+@pytest.mark.parametrize(("left_after", "remaining"), [(4, 11), (20, ASSUMED_LOAD_SECONDS)])
 def test_an_abandoned_run_is_work_for_as_long_as_runs_take(left_after: float, remaining: float) -> None:
     pod = Pod()
     usual = pod.open("/run", run=True)
@@ -188,7 +188,7 @@ def test_a_websocket_is_work_while_a_short_message_has_no_reply() -> None:
     activity = SocketActivity(lambda: pod.now)
     pod.open("/chat", run=True).upgraded(activity)
     activity.from_client.feed(b"\x81\x02hi")
-    assert pod.after(UNSEEN_SECONDS - 1) == 1
+    assert pod.after(ASSUMED_LOAD_SECONDS - 1) == 1
     activity.from_agent.feed(b"\x81\x64" + bytes(100))
     assert pod.after(0) == 0
 
@@ -231,7 +231,7 @@ def test_polling_sessions_are_bounded_and_unknown_ones_are_not_work() -> None:
     assert pod.after(0) == 0
     for number in range(MAX_SESSIONS + 1):
         pod.finish(pod.open(f"{POLLING}{number}", size=200))
-    assert (pod.after(UNSEEN_SECONDS - 1), pod.after(1)) == (MAX_SESSIONS, 0)
+    assert (pod.after(ASSUMED_LOAD_SECONDS - 1), pod.after(1)) == (MAX_SESSIONS, 0)
 
 
 def test_unanswered_heartbeats_and_long_polls_do_not_delay_a_drain_forever() -> None:
@@ -241,7 +241,7 @@ def test_unanswered_heartbeats_and_long_polls_do_not_delay_a_drain_forever() -> 
     pod.open("/chat", run=True).upgraded(activity)
     for _ in range(3):
         activity.from_client.feed(b"\x81\x04ping")
-        pod.now += UNSEEN_SECONDS / 3
+        pod.now += ASSUMED_LOAD_SECONDS / 3
     assert pod.after(0) == 0
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from agentscaler.core.explanation.trial import comparison
+from agentscaler.core.explanation.dry_run import comparison
 from agentscaler.core.model.policy import Mode
 
 

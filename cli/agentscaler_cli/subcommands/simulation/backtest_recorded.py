@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from agentscaler_cli.access.outcomes import Outcomes
 from agentscaler_cli.simulate.backtest import History, Span
-from agentscaler_cli.simulate.report.comparison import LOWER_BOUNDS
+from agentscaler_cli.simulate.report.ranking import LOWER_BOUNDS
 from agentscaler_cli.simulate.score import ROW_FIELDS
 
 RECORDED: Final = "recorded"

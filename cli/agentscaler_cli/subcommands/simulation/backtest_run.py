@@ -17,7 +17,7 @@ from agentscaler_cli.access.service import Service, signal_request
 from agentscaler_cli.simulate.backtest import Bools, History, Span, holes, judged, max_requests
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.engine.world import TooManyPodsError
-from agentscaler_cli.simulate.report.comparison import Report
+from agentscaler_cli.simulate.report.ranking import Report
 from agentscaler_cli.subcommands.simulation.backtest_capacity import (
     Capacity,
     missed_latency,
@@ -35,8 +35,8 @@ from agentscaler_cli.subcommands.simulation.backtest_simulation import (
     setup,
     simulate,
 )
-from agentscaler_cli.subcommands.simulation.comparison_output import screen, table, write_report, write_rows
 from agentscaler_cli.subcommands.simulation.progress import bar
+from agentscaler_cli.subcommands.simulation.ranking_output import screen, table, write_report, write_rows
 from agentscaler_cli.subcommands.simulation.simulate_variant import routing_note
 from agentscaler_cli.terminal.errors import CliError
 from agentscaler_cli.terminal.formatting import clock

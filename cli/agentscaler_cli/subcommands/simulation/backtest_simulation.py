@@ -15,10 +15,10 @@ from agentscaler_cli.access.outcomes import Outcomes
 from agentscaler_cli.access.service import Service
 from agentscaler_cli.simulate.backtest import History, Span, fit_model, holes, max_requests, together, trace
 from agentscaler_cli.simulate.baselines.hpa import Hpa
-from agentscaler_cli.simulate.compare import Contestant, Done, compare, operator_contestant
 from agentscaler_cli.simulate.engine.model import ServiceModel, Variant, Workers
 from agentscaler_cli.simulate.engine.state import MAX_WORKERS
-from agentscaler_cli.simulate.report.comparison import Course
+from agentscaler_cli.simulate.ranking import Contestant, Done, compare, operator_contestant
+from agentscaler_cli.simulate.report.ranking import Course
 from agentscaler_cli.simulate.steps import joined
 from agentscaler_cli.subcommands.simulation.backtest_capacity import Capacity, calibrated, hidden_wait
 from agentscaler_cli.subcommands.simulation.backtest_policies import RECORDED_PODS, RecordedPods, UngatedOperator

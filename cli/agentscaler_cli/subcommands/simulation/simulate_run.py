@@ -8,23 +8,23 @@ from pathlib import Path
 from typing import Any, Final
 
 from agentscaler.core.model.wording import counted
-from agentscaler_cli.simulate.compare import SEARCH_SIMULATIONS, Contestant, compare, hindsight, recording, traces
 from agentscaler_cli.simulate.engine.model import Variant
 from agentscaler_cli.simulate.engine.world import TooManyPodsError
 from agentscaler_cli.simulate.hindsight import LIMITS, SLO_PERCENT, Pair
-from agentscaler_cli.simulate.report.comparison import Course, Report
+from agentscaler_cli.simulate.ranking import SEARCH_SIMULATIONS, Contestant, compare, hindsight, recording, traces
+from agentscaler_cli.simulate.report.ranking import Course, Report
 from agentscaler_cli.simulate.traces.columns import Hints, Values
 from agentscaler_cli.simulate.traces.recording import Recording, Trace
 from agentscaler_cli.simulate.traces.synthetic import SHAPES
 from agentscaler_cli.simulate.traces.trace import TraceError
-from agentscaler_cli.subcommands.simulation.comparison_output import (
+from agentscaler_cli.subcommands.simulation.progress import Bar, bar, chooses_interpreter
+from agentscaler_cli.subcommands.simulation.ranking_output import (
     contestants,
     screen,
     table,
     write_report,
     write_rows,
 )
-from agentscaler_cli.subcommands.simulation.progress import Bar, bar, chooses_interpreter
 from agentscaler_cli.subcommands.simulation.simulate_options import DecimalMark, ServiceOptions, TraceOptions
 from agentscaler_cli.subcommands.simulation.simulate_variant import agent_notes, for_trace, routing_note, variant_of
 from agentscaler_cli.terminal.errors import CliError

@@ -19,7 +19,7 @@ from agentscaler_gate.protocols import handles, jobs
 from agentscaler_gate.protocols.answers import LONGEST_SILENCE_SECONDS, Answers
 from agentscaler_gate.protocols.events import Event
 from agentscaler_gate.protocols.messages import HEAD_BYTES
-from agentscaler_gate.work.jobs import QUIET_SECONDS, UNSEEN_SECONDS
+from agentscaler_gate.work.jobs import ASSUMED_LOAD_SECONDS, QUIET_SECONDS
 from agentscaler_gate.work.outlook import FLOWING, Outlook
 from agentscaler_gate.work.tracker import Role, Work, outlook_of
 from agentscaler_runtime.socket_activity import IDLE_SECONDS
@@ -47,7 +47,7 @@ class AnswerStream(Response):
         self._load = load
         self._is_compressed = is_compressed
         has_input = "?" in target or bool(handles.ids_in(target))
-        self._step_seconds = LONGEST_SILENCE_SECONDS if has_input else UNSEEN_SECONDS
+        self._step_seconds = LONGEST_SILENCE_SECONDS if has_input else ASSUMED_LOAD_SECONDS
         """How long each event renews the wait. A query or an ID can name a question, whose steps the events report."""
 
     @property
@@ -98,7 +98,7 @@ class AnswerStream(Response):
         # Nothing shows yet what a new stream is for, so it gets the time of a slow step. Only its early events renew
         # that time, or each notification would.
         step_at = max(answers.opened_at, answers.output_at, answers.changed_at)
-        return step_at + UNSEEN_SECONDS if step_at < answers.opened_at + self._step_seconds else answers.opened_at
+        return step_at + ASSUMED_LOAD_SECONDS if step_at < answers.opened_at + self._step_seconds else answers.opened_at
 
     def ended(self) -> None:
         """Record the end of a job that the stream has followed."""

@@ -8,7 +8,7 @@ from agentscaler_gate.inbound.responses.plain import Response
 from agentscaler_gate.protocols.answers import LONGEST_SILENCE_SECONDS
 from agentscaler_gate.protocols.inflaters import Inflaters
 from agentscaler_gate.protocols.socket_activity import SocketActivity
-from agentscaler_gate.work.jobs import UNSEEN_SECONDS
+from agentscaler_gate.work.jobs import ASSUMED_LOAD_SECONDS
 from agentscaler_gate.work.outlook import FLOWING, Outlook
 from agentscaler_gate.work.tracker import Role, busy_until, outlook_of
 from agentscaler_runtime.socket_activity import MessageActivity
@@ -31,7 +31,7 @@ class Subscription(Response):
     def pending(self, now: float) -> int:
         """Return 1 while a message has no reply, or while messages flow that count as no run."""
         activity = self._activity
-        return now < (activity.asked_at + UNSEEN_SECONDS if self._is_run else busy_until(activity))
+        return now < (activity.asked_at + ASSUMED_LOAD_SECONDS if self._is_run else busy_until(activity))
 
     def outlook(self, _now: float) -> Outlook:
         """Return what a drain waits for."""
@@ -61,7 +61,7 @@ class Socket(Subscription):
         socket = self._socket
         if socket.is_flowing:
             return FLOWING
-        awaited_until = max(socket.awaited_until, socket.asked_at + UNSEEN_SECONDS)
+        awaited_until = max(socket.awaited_until, socket.asked_at + ASSUMED_LOAD_SECONDS)
         call_until = socket.message_at + LONGEST_SILENCE_SECONDS if socket.is_call else -math.inf
         return outlook_of(socket.answers, awaited_until, call_until)
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from agentscaler.controller.observe.pod_names import pattern_of_template
 from agentscaler.controller.status.facts import Inputs
-from agentscaler.core.estimators.demand import proof
+from agentscaler.core.estimators.demand import first_run
 from agentscaler.core.model.values import replace
 from agentscaler.signals.collector import Collector
 from agentscaler.signals.query.request import SignalRequest
@@ -25,13 +25,13 @@ async def with_release_runs(inputs: Inputs, request: SignalRequest, collector: C
     live = inputs.live
     if policy is None or inputs.blocker is not None or not live.release_pods.names:
         return inputs
-    is_proven = proof.is_proven(live.target(restart_delivery=False), inputs.previous_state)
-    if is_proven or not proof.may_have_runs(policy, inputs.observation):
+    is_proven = first_run.is_proven(live.target(restart_delivery=False), inputs.previous_state)
+    if is_proven or not first_run.may_have_runs(policy, inputs.observation):
         return inputs
     pods = live.release_pods
     pattern = "|".join(sorted({pattern_of_template(*pod) for pod in pods.names}))
     # Before any proof, requests bring back the found pods. A pod that was woken for one run must prevent that.
-    warm_at = pods.ready_at + COLD_SECONDS if proof.has_had_proof(inputs.previous_state) else 0.0
+    warm_at = pods.ready_at + COLD_SECONDS if first_run.has_had_proof(inputs.previous_state) else 0.0
     since = max(pods.since, warm_at)
     runs = await collector.release_runs(dataclasses.replace(request, pods=pattern), since, inputs.now)
     return replace(inputs, release_runs=runs)

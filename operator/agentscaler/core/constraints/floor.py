@@ -3,7 +3,7 @@
 Metrics that miss the work look like an idle service, so they must not remove pods.
 
 Invariant: a service keeps its pods while it gets requests and its current release has shown no run (see
-`estimators.demand.proof`).
+`estimators.demand.first_run`).
 
 The floor is the higher of two counts. Pods that the operator adds above it can leave again.
 

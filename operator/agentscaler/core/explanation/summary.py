@@ -27,7 +27,7 @@ from agentscaler.api.conditions import Reason
 from agentscaler.core.constraints.causes import Cause
 from agentscaler.core.estimators.bottleneck import bounds as bottleneck
 from agentscaler.core.estimators.slo import misses
-from agentscaler.core.explanation import trial
+from agentscaler.core.explanation import dry_run
 from agentscaler.core.explanation.conditions import wakes_on_demand
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.decision import Diagnosis, Step
@@ -64,11 +64,11 @@ def reason_and_summary(
 ) -> tuple[Reason, str]:
     """Return the reason for the most important change or for the lack of one, and the summary."""
     changed = changed_settings(ctx.live, settings)
-    is_trial = ctx.policy.replicas.mode is Mode.RECOMMEND
+    is_dry_run = ctx.policy.replicas.mode is Mode.RECOMMEND
     if not changed:
         summary = (
-            _summary_of_trial(ctx, proposal, settings, diagnosis)
-            if is_trial
+            _summary_of_dry_run(ctx, proposal, settings, diagnosis)
+            if is_dry_run
             else _summary_of_no_change(proposal, settings, diagnosis)
         )
         return _reason_for_no_change(ctx, proposal, diagnosis), summary
@@ -86,7 +86,7 @@ def reason_and_summary(
             causes.append((Reason.MANUAL, "set in the spec"))
     main_reason, _ = causes[0]  # `changed` has the most important setting first.
     distinct_clauses = list(dict.fromkeys(clause for _, clause in causes))
-    if is_trial:
+    if is_dry_run:
         distinct_clauses.append(_comparison(ctx, proposal, settings))
     return main_reason, f"{', '.join(changes)}: {'; '.join(distinct_clauses)}"
 
@@ -140,15 +140,15 @@ def _summary_of_no_change(proposal: Proposal, settings: Settings, diagnosis: Dia
 
 
 def _comparison(ctx: DecisionContext, proposal: Proposal, settings: Settings) -> str:
-    recommended = None if trial.lacks_recommendation(ctx) else proposal.settings.replicas
-    return trial.comparison(recommended, settings.replicas)
+    recommended = None if dry_run.lacks_recommendation(ctx) else proposal.settings.replicas
+    return dry_run.comparison(recommended, settings.replicas)
 
 
-def _summary_of_trial(ctx: DecisionContext, proposal: Proposal, settings: Settings, diagnosis: Diagnosis) -> str:
+def _summary_of_dry_run(ctx: DecisionContext, proposal: Proposal, settings: Settings, diagnosis: Diagnosis) -> str:
     """Compare the two counts, and give the causes of the recommended one. The mode that withholds it is no news."""
     counts = _comparison(ctx, proposal, settings)
     state = NO_CHANGE_SUMMARIES[diagnosis] if settings.replicas else "the service is scaled to zero"
-    if trial.lacks_recommendation(ctx):
+    if dry_run.lacks_recommendation(ctx):
         return f"{NO_CHANGE}: {counts}; {state}"
     added_replicas = proposal.settings.replicas - settings.replicas
     contradicts_scale_out = added_replicas > 0 and diagnosis in _ENOUGH_CAPACITY

@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from agentscaler.api.conditions import Reason
-from agentscaler.core.estimators.demand import proof, seen_work
+from agentscaler.core.estimators.demand import first_run, seen_work
 from agentscaler.core.explanation.work_visibility import WorkVisibility
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.wording import rounded
@@ -94,8 +94,8 @@ def _no_run_seen(ctx: DecisionContext) -> str:
         return _NO_JOB_SEEN
     if seen_work.has_only_quick_requests(ctx):
         action = "tighten" if ctx.policy.objectives.latency else "set"
-        is_grouped = proof.may_hide_early_responses(ctx.observation)
-        seconds = rounded(proof.shortest_run_seconds(ctx.policy))
+        is_grouped = first_run.may_hide_early_responses(ctx.observation)
+        seconds = rounded(first_run.shortest_run_seconds(ctx.policy))
         cause = (
             f"This release has shown no run yet, {'and mostly' if is_grouped else 'only'} requests of less than "
             f"{seconds} s. If those are the runs, {action} spec.objectives.latency to "

@@ -22,7 +22,7 @@ from enum import Enum, auto
 from typing import Final
 
 from agentscaler.core.constraints import floor
-from agentscaler.core.estimators.demand import proof, seen_work
+from agentscaler.core.estimators.demand import first_run, seen_work
 from agentscaler.core.model.context import DecisionContext
 
 
@@ -56,7 +56,7 @@ def work_visibility(ctx: DecisionContext) -> WorkVisibility:
     """Return the first case that applies."""
     if seen_work.has_uncounted_jobs(ctx):
         return WorkVisibility.EARLY_RESPONSES
-    if not ctx.state.has_seen_run and not proof.has_completed_runs(ctx):
+    if not ctx.state.has_seen_run and not first_run.has_completed_runs(ctx):
         return WorkVisibility.USED_WITHOUT_RUN if _has_signs_of_work(ctx) else WorkVisibility.NO_RUN
     if seen_work.have_runs_stopped(ctx):
         return WorkVisibility.STOPPED if seen_work.may_hang_unseen(ctx) else WorkVisibility.HANGING

@@ -1,4 +1,4 @@
-"""Finds the pods whose runs can prove a release. Pure. See `core.estimators.demand.proof`.
+"""Finds the pods whose runs can prove a release. Pure. See `core.estimators.demand.first_run`.
 
 Those are the pods that have the workload's template, whether or not a rollout is replacing the others. A paused
 Deployment, and a StatefulSet with a partition or with `OnDelete`, can keep older pods indefinitely.

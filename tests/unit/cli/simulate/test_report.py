@@ -11,11 +11,11 @@ import numpy as np
 import plotly.graph_objects  # type: ignore[import-untyped]  # it has no types
 import pytest
 
-from agentscaler_cli.simulate.compare import compare, contestant
 from agentscaler_cli.simulate.engine.model import Variant, Workers
+from agentscaler_cli.simulate.ranking import compare, contestant
 from agentscaler_cli.simulate.report import page
-from agentscaler_cli.simulate.report.comparison import Course, Report, means
 from agentscaler_cli.simulate.report.figures import MAX_POINTS, colours, course, pareto
+from agentscaler_cli.simulate.report.ranking import Course, Report, means
 from agentscaler_cli.simulate.steps import Steps, losses, shortened
 from agentscaler_cli.simulate.traces import arrivals
 from agentscaler_cli.simulate.traces.recording import Trace

@@ -7,7 +7,7 @@
 - `queue` counts the jobs of a service that takes its work from a message broker.
 - `full_pods` infers the running jobs of such a service if nothing counts them.
 - `background` counts work that has no open request, such as work that continues after a response.
-- `proof` records whether the current release has shown a run, and `seen_work` finds work that the load omits.
+- `first_run` records whether the current release has shown a run, and `seen_work` finds work that the load omits.
 - `sleep` decides when a service without requests may have no pods.
 - `queue_conditions` and `sleep_conditions` report on `queue` and `sleep` in the status.
 """

@@ -29,7 +29,7 @@ from agentscaler.core.model.state import ControllerState
 
 RECENT_WINDOW_SECONDS = 15
 """The window of `SignalName.ARRIVAL_RATE`."""
-RECENT_SECONDS = 10.0
+ARRIVAL_SPAN_SECONDS = 10.0
 """The least time that the recent rate covers. A window of 15 s contains three scrapes that are 5 s apart."""
 COUNTED_JUMP_SIGMAS = 4.0
 """A jump of counted arrivals is a rise by this many standard deviations. The test runs every 5 s, so a lower number
@@ -86,7 +86,7 @@ def _counted_rates(ctx: DecisionContext) -> tuple[float, float, float] | None:
 
 def _chance(rate: float) -> float:
     """Return the standard deviation of a recent rate. The added 1 keeps a few runs from being a jump in idleness."""
-    return sqrt(rate * RECENT_SECONDS + 1.0) / RECENT_SECONDS
+    return sqrt(rate * ARRIVAL_SPAN_SECONDS + 1.0) / ARRIVAL_SPAN_SECONDS
 
 
 def _estimated_rates(ctx: DecisionContext, load: Sample, earlier: list[Work]) -> tuple[float, float, float]:

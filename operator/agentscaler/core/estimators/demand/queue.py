@@ -119,7 +119,7 @@ def is_blind(ctx: DecisionContext) -> bool:
     if ctx.policy.replicas.queue is None or is_known(ctx.policy, ctx.observation):
         return False
     # Incomplete data, which gives a lower bound, is tolerated for a short time, as after one failed query.
-    # `core.visibility` sets `known_since` to None once the data has been incomplete for longer.
+    # `core.coverage` sets `known_since` to None once the data has been incomplete for longer.
     was_complete_recently = ctx.state.known_since is not None
     is_brief_gap = has_lower_bound(ctx.policy, ctx.observation) and was_complete_recently
     return not is_brief_gap

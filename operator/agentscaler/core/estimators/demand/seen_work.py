@@ -1,6 +1,6 @@
 """Does this service have work that the load omits?
 
-Until its release has shown a run (see `proof`), any request may start such work. After that, two signs remain:
+Until its release has shown a run (see `first_run`), any request may start such work. After that, two signs remain:
 
 - The agent has *early responses*, such as a 202, and nothing measures the work that follows them.
 - Runs abruptly stop completing. Without a gauge of the runs in flight, runs that hang look like a quiet night.
@@ -12,7 +12,7 @@ responses still show that the load omits the chats.
 from __future__ import annotations
 
 from agentscaler.core.estimators.demand import background, sleep
-from agentscaler.core.estimators.demand.proof import request_rate
+from agentscaler.core.estimators.demand.first_run import request_rate
 from agentscaler.core.model.context import DecisionContext
 from agentscaler.core.model.observation import RATE_SECONDS, SignalName
 from agentscaler.core.model.runs import OUTLIER_SHARE

@@ -11,8 +11,8 @@ from typing import Any, Final
 from rich.console import Console
 from rich.table import Table
 
-from agentscaler_cli.simulate.compare import Contestant, UnknownPolicyError, contestant, operator_contestant, usual
-from agentscaler_cli.simulate.report.comparison import Report, figure_text, means
+from agentscaler_cli.simulate.ranking import Contestant, UnknownPolicyError, contestant, operator_contestant, usual
+from agentscaler_cli.simulate.report.ranking import Report, figure_text, means
 from agentscaler_cli.terminal.errors import CliError
 from agentscaler_cli.terminal.formatting import DASH, PIPE_WIDTH, console, plain_table
 from agentscaler_cli.terminal.manifest import is_manifest, policy_of, read_manifest
