@@ -134,7 +134,7 @@ async def test_custom_resource_is_scaled_once_it_can_be(stage: Stage, monkeypatc
     assert (pools.size, stage.status()["readyReplicas"]) == (3, 3)
     assert from_json(stage.records.of(stage.namespace, "one")[-1]).target.memory_limit_bytes == 2**30
     with Cluster(str(stage.cluster.kubeconfig)) as cluster:
-        backtested = service(cluster, stage.namespace, "one")
+        backtested = service(cluster, cluster.get(stage.namespace, "one"))
     assert (backtested.pods, backtested.container, backtested.memory_limit_bytes) == ("ant|bee|cat", "agent", 2**30)
     stage.agents.in_flight["bee"] = 0.0
     await stage.until(lambda: pools.size == 1, "the scale-in of idle pods")
