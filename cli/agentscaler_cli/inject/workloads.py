@@ -192,7 +192,8 @@ def _record(workload: Body, adopting: Sequence[Body], options: Options) -> Agent
             "spec.scaleTargetRef"
         )
     source = body or {"metadata": {"name": name_of(workload)}}
-    metadata = {"name": name_of(source), "namespace": namespace_of(workload), "uid": "", "resourceVersion": ""}
+    uid = str(at(source, "metadata", "uid") or "")
+    metadata = {"name": name_of(source), "namespace": namespace_of(workload), "uid": uid, "resourceVersion": ""}
     record = project({**source, "metadata": metadata})
     if body is None:
         return replace(record, spec=AgentDeploymentSpec.model_construct(gate=Gate()))
@@ -275,6 +276,11 @@ def _equip(
         yield advice
         return
     image = gate.image or options.image or at(dict(record.status), "gate", "image")
+    if not image and record.uid:  # The operator's own image is the only one that the cluster is known to have.
+        raise InjectError(
+            f"the operator has not reported the gate's image for AgentDeployment {record.name} yet: follow "
+            f"`agentscaler status {record.name}`, and export the object again, or pass the image with --image"
+        )
     if not image:
         yield f"The gate's image is {DEFAULT_IMAGE}. If your cluster cannot pull it, pass the operator's with --image."
     beside = (each for each in objects if each["kind"] == "ConfigMap" and same_namespace(each, owner))

@@ -45,9 +45,10 @@ def for_requests(subject: Subject) -> Advice:
         remedy = "Run `agentscaler adopt` again with --port, and the port that receives the agent's work."
         return Advice((no_input(f"Requests arrive on {ports}. {remedy}"), seen))
     fields = _fields(subject)
+    doubt = "" if subject.survey.names else " Prometheus has no metrics of the pods."
     place = f" in front of {live.entrances[0]}" if live.entrances else ""
     gate = Advice(
-        (found(f"a gate{place}. This sidecar proxy measures the requests, and limits nothing."), seen), fields
+        (found(f"a gate{place}. This sidecar proxy measures the requests, and limits nothing.{doubt}"), seen), fields
     )
     if live.owner.controller_kind == KIND:  # The operator writes the pod template itself.
         return gate

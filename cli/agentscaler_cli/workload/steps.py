@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
+from agentscaler.api.conditions import ConditionType, Reason, find_condition
 from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, title
 from agentscaler.files.yaml_files import dumped
 from agentscaler.kube.read.autoscalers import HANDED_OVER, is_active
@@ -125,6 +126,14 @@ def _add_gate(of: Adoption) -> Note | None:
     return _release(of, text)
 
 
+def _become_ready(of: Adoption) -> Note | None:
+    conditions = at(of.agent_deployment, "status", "conditions") or ()
+    ready = find_condition(conditions, ConditionType.READY, Reason.INTERNAL_ERROR)
+    if ready is None or ready.status or of.mode != "Recommend":
+        return None
+    return Note(f"The dry run records nothing until the object is Ready, so first fix {ready.reason}. {ready.message}")
+
+
 def _switch(of: Adoption) -> Note | None:
     if of.mode == "Off":
         return None
@@ -143,7 +152,13 @@ def _switch(of: Adoption) -> Note | None:
     return _note(f"{text} To switch, {_SET_AUTO}. Then run this command, which prints any further step.", of.handover())
 
 
-_RULES: Final[tuple[Callable[[Adoption], Note | None], ...]] = (_restore_autoscaler, _align_count, _add_gate, _switch)
+_RULES: Final[tuple[Callable[[Adoption], Note | None], ...]] = (
+    _restore_autoscaler,
+    _align_count,
+    _add_gate,
+    _become_ready,
+    _switch,
+)
 
 
 def controller_obstacle(workload: Workload) -> str:

@@ -14,7 +14,6 @@ from agentscaler_cli.workload.ports import is_for_metrics, service_ports, servic
 
 ROUTE_KINDS: Final = ("Ingress", "HTTPRoute")
 _OPERATIONAL_PORT: Final = re.compile(r"metrics|probe|health|ready|liveness")
-_HTTP: Final = re.compile(r"http|\b(web|api)\b")
 _WORKER: Final = re.compile(r"(^|[-_.])workers?($|[-_.])")
 
 
@@ -26,7 +25,7 @@ class Entrance(NamedTuple):
     source: str
     """The title of the route that leads to it, or else of the Service."""
     is_http: bool = True
-    """Whether a route, a name or a probe shows that it serves HTTP. The port of a database has no such sign."""
+    """Whether a route, a probe or `appProtocol` shows that it serves HTTP. Even a database's port can be named http."""
 
     def __str__(self) -> str:
         """Return a phrase such as "port 8000 of container app (from Service web)"."""
@@ -64,8 +63,7 @@ def entrances(workload: Body, objects: Sequence[Body]) -> list[Entrance]:
             source = next(routes, service)
             is_http2 = any(HTTP2.fullmatch(each.lower()) for each in (*names, str(port.get("appProtocol"))))
             rank = (source is not service, not is_http2, not _is_headless(service))
-            words = " ".join([*names, str(port.get("appProtocol"))])
-            is_http = source is not service or bool(_HTTP.search(words)) or _is_probed(workload, declared)
+            is_http = source is not service or port.get("appProtocol") == "http" or _is_probed(workload, declared)
             found = Entrance(container, declared["containerPort"], title(source), is_http)
             ranked.setdefault(rank, {}).setdefault(found[:2], found)
     return list(ranked[max(ranked)].values()) if ranked else []

@@ -128,9 +128,12 @@ async def test_status_and_explain_show_the_block_that_adopt_writes(stage: Adopti
 
 
 async def test_selector_adopts_what_can_be_scaled_and_names_the_rest(stage: AdoptionStage) -> None:
-    database = {"ports": [{"name": "sql", "containerPort": 5432}]}
+    probed = {"readinessProbe": {"httpGet": {"port": "http"}}}
     names = ("onyx-api", "dify-api", "dify-worker", "librechat", "litellm")
-    await serve(stage, *(BY_NAME[name] for name in names), replace(BY_NAME["dify-api"], name="db", container=database))
+    database = replace(BY_NAME["dify-api"], name="db")  # Its port is named http, as that of Redis in a public chart.
+    await serve(
+        stage, database, *(replace(BY_NAME[name], container=BY_NAME[name].container | probed) for name in names)
+    )
     kubectl = partial(stage.cluster.kubectl, f"--namespace={stage.namespace}")
     kubectl("label", "deployment", *names[:-1], "db", f"team={stage.namespace}", "app.kubernetes.io/instance=shop")
     stage.apply("chat", scaleTargetRef={"apiVersion": "apps/v1", "kind": "Deployment", "name": "librechat"})

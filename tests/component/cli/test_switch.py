@@ -12,6 +12,7 @@ from typer.testing import CliRunner
 from agentscaler.api.crd import API_VERSION
 from agentscaler.sidecar.running import sidecar_of
 from agentscaler_cli.commands import app
+from agentscaler_cli.inject.workloads import DEFAULT_IMAGE
 from harness.cluster import ControlPlane
 from harness.prometheus import Prometheus
 from harness.user_chart import NAME, Release
@@ -152,7 +153,7 @@ async def test_operator_reports_the_hpa_that_a_release_brings_back(service: Serv
 def printed_command(service: Service, name: str = NAME) -> str:
     status = service.agentscaler("status", name)
     (command,) = (line.removeprefix("  $ ") for line in status.splitlines() if line.startswith("  $ "))
-    return command
+    return f"export AGENTSCALER_GATE_IMAGE={DEFAULT_IMAGE}; {command}"  # No operator reports its image.
 
 
 def test_count_survives_a_dry_run_with_a_gate_the_switch_and_the_way_back(

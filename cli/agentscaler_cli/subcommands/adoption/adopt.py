@@ -110,7 +110,7 @@ def adopt(
     sys.stdout.buffer.write(_manifests(drafts, output).encode())
     sys.stdout.flush()
     hides_comments = output is Output.JSON or not sys.stdout.isatty()
-    lines = plain_lines([*_notes(drafts, with_comments=hides_comments), *map(Note, remarks)])
+    lines = plain_lines([*map(Note, remarks), *_notes(drafts, with_comments=hides_comments)])
     for line in (*lines, *(printable(f"agentscaler: {each}") for each in failures)):
         print(line, file=sys.stderr)
     if failures:
@@ -127,17 +127,24 @@ def _manifests(drafts: Sequence[Draft], output: Output) -> str:
 
 
 def _notes(drafts: Sequence[Draft], *, with_comments: bool) -> Iterator[Note]:
+    if len(drafts) > 1:  # The details of a fleet would fill hundreds of lines.
+        for draft in drafts:
+            yield from (Note(draft.summary), *draft.warnings)
+            yield from _omissions(draft) if with_comments else ()
+        yield Note(
+            f"Printed {len(drafts)} manifests. `agentscaler adopt NAME` shows what to check for one of them. {_STATUS}"
+        )
+        return
     for draft in drafts:
-        if with_comments or len(drafts) > 1:
-            yield Note(draft.summary)
-        if with_comments:
-            yield from (Note(f"Warning: not carried over: {origin}: {why}") for origin, why in draft.omissions)
+        yield from (Note(draft.summary), *_omissions(draft)) if with_comments else ()
         yield from draft.notes()
-    step = drafts[0].next_step if len(drafts) == 1 else None
-    if step is not None:
-        yield Note(f"Next: Apply the manifest. {step.text}", step.block)
-    if drafts:
+        if draft.next_step is not None:
+            yield Note(f"Next: Apply the manifest. {draft.next_step.text}", draft.next_step.block)
         yield Note(_STATUS)
+
+
+def _omissions(draft: Draft) -> Iterator[Note]:
+    return (Note(f"Warning: not carried over: {origin}: {why}") for origin, why in draft.omissions)
 
 
 def _from_files(files: list[Path], namespace: str | None) -> tuple[list[Draft], list[str]]:

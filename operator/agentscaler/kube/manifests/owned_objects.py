@@ -215,26 +215,22 @@ def gate_advice(record: AgentDeploymentRecord) -> str:
     problem = f"{ref} has no gate, and the operator never edits adopted containers."
     if ref.group_kind not in {DEPLOYMENT, STATEFUL_SET, ROLLOUT}:
         return f"{problem} Add the gate to the template of its pods, or remove spec.gate."
-    return f"{problem} {inject_advice(record)}"
+    status = f"agentscaler status {record.name} --namespace {record.namespace}"
+    return f"{problem} `{status}` prints the command that adds it with `agentscaler inject`."
 
 
 def inject_advice(record: AgentDeploymentRecord, *, before_patch: str = "") -> str:
     """Return how to give an adopted workload a current gate. A patch comes second, because it breaks Helm upgrades."""
     ref = record.target
     advice = (
-        f"Pipe its original manifest through `{_inject_command(ref)}`, for example as a Helm post-renderer. "
-        "FILE contains this AgentDeployment."
+        "Pipe its original manifest through `agentscaler inject --agent-deployment FILE`, for example as a Helm "
+        "post-renderer. FILE must contain all AgentDeployments of the release."
     )
     if not ref.is_deployment:
         return advice
     which = f"deployment/{ref.name} --namespace {record.namespace}"
     patch = f"agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin"
     return f"{advice} If no tool manages it, {before_patch}run `{patch}`."
-
-
-def _inject_command(ref: WorkloadRef) -> str:
-    kind = "" if ref.is_deployment else f"{ref.kind.lower()}/"
-    return f"agentscaler inject --deployment {kind}{ref.name} --agent-deployment FILE"
 
 
 def _template(

@@ -110,3 +110,9 @@ def test_only_an_export_from_the_cluster_may_name_workloads_of_other_releases(me
     other = in_mode("Auto").replace("name: web", "name: api").replace("{name: scaler}", metadata)
     assert run(CHART + in_mode("Auto") + other).exit_code == exit_code
     assert run(CHART + other).exit_code == 2
+
+
+@pytest.mark.parametrize(("status", "exit_code"), [("", 2), ("status: {gate: {image: 'operator:1'}}\n", 0)])
+def test_an_export_gets_no_gate_before_the_operator_has_reported_its_image(status: str, exit_code: int) -> None:
+    exported = in_mode("Auto", "gate: {}").replace("{name: scaler}", "{name: scaler, uid: a}") + status
+    assert run(CHART + exported).exit_code == exit_code

@@ -65,6 +65,12 @@ def test_a_dry_run_prints_no_release_that_would_apply_the_charts_count() -> None
     assert found.endswith(HANDOVER)
 
 
+def test_a_dry_run_that_is_not_ready_is_not_told_to_wait() -> None:
+    ready = {"type": "Ready", "status": "False", "reason": "Forbidden", "message": "Set rbac.scaleTargets."}
+    found = step(workload("web"), agent_deployment("web", "Recommend") | {"status": {"conditions": [ready]}}, hpa())
+    assert ("rbac.scaleTargets" in found, "compare" in found) == (True, False)
+
+
 def test_a_gitops_tool_is_suspended_before_the_handover_of_replicas() -> None:
     assert "suspend the sync of Argo CD" in step(workload("web", metadata=ARGO), AUTO, hpa())
 
