@@ -72,28 +72,33 @@ def placed(size: Size) -> list[Placed]:
 
 
 def create_workloads(cluster: ControlPlane, fleet: Sequence[Placed]) -> None:
-    """Create a Deployment and an HPA for each service. The Deployments are paused, so they need no pods."""
+    """Create a Deployment, a Service and an HPA for each service. The Deployments are paused, so they need no pods."""
     for namespace in {each.namespace for each in fleet}:
         cluster.request("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}}).raise_for_status()
     for namespace, name, _ in fleet:
         labels = {"app": name}
-        template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "agent", "image": "agent:1"}]}}
+        container = {"name": "agent", "image": "agent:1", "ports": [{"name": "http", "containerPort": 8000}]}
+        template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
         target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}
         specs = {
-            f"apps/v1/namespaces/{namespace}/deployments": {
+            f"/apis/apps/v1/namespaces/{namespace}/deployments": {
                 "replicas": MIN_REPLICAS,
                 "paused": True,
                 "selector": {"matchLabels": labels},
                 "template": template,
             },
-            f"autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers": {
+            f"/api/v1/namespaces/{namespace}/services": {
+                "selector": labels,
+                "ports": [{"name": "http", "port": 80, "targetPort": "http", "appProtocol": "http"}],
+            },
+            f"/apis/autoscaling/v2/namespaces/{namespace}/horizontalpodautoscalers": {
                 "scaleTargetRef": target,
                 "minReplicas": MIN_REPLICAS,
                 "maxReplicas": MAX_REPLICAS,
             },
         }
         for path, spec in specs.items():
-            cluster.request("POST", f"/apis/{path}", {"metadata": {"name": name}, "spec": spec}).raise_for_status()
+            cluster.request("POST", path, {"metadata": {"name": name}, "spec": spec}).raise_for_status()
 
 
 def report_conditions(cluster: ControlPlane, namespace: str, name: str, *more: str) -> Any:
@@ -159,7 +164,9 @@ def true_totals(fleet: Sequence[Placed]) -> dict[tuple[str, str, str], float]:
         )
         pod_hours = {("switched", "used"): now, ("switched", "saved"): before - now}
         if not service.is_switched:
-            pod_hours = {("readyToSwitch", "used"): now}
+            steps = ((hours, each.trial) for hours, each in service.recorded_hours(1))
+            recommended = sum(hours * (trial.recommended_replicas or 0) for hours, trial in steps if trial)
+            pod_hours = {("readyToSwitch", "used"): now, ("readyToSwitch", "savedAsRecommended"): now - recommended}
         pod = service.at(0)
         for path, hours in pod_hours.items():
             for unit, size in zip(UNITS, (1, pod.pod_cores or 0, (pod.pod_bytes or 0) / 2**30), strict=True):

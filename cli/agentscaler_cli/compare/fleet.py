@@ -21,6 +21,7 @@ class Prospect(NamedTuple):
     used: Usage
     least_saved: Usage
     most_saved: Usage
+    saved_as_recommended: Usage
 
 
 class Achievement(NamedTuple):

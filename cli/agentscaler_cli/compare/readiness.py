@@ -122,6 +122,8 @@ def missing(
             f"spec.tuning.replicas.mode is {present.mode}, so the operator records no recommendation. "
             "To start a dry run, set it to Recommend."
         )
+        if present.mode is Mode.AUTO:
+            message += " To show a saving, the operator must be scraped, and must set the count without a conflict."
         return [Missing(Need.DRY_RUN, message)]
     found = (
         *_in_status(present, record.newest),

@@ -72,8 +72,9 @@ class Result:
         if not self.record.stretches:
             return None
         actual = self.record.actual_pod_hours
-        pod_hours = (actual, actual - self.forecast.highest, actual - self.forecast.lowest)
-        return Prospect(*map(self.record.pod_hour.times, pod_hours))
+        outcomes = (self.forecast.highest, self.forecast.lowest, self.record.recommended_pod_hours)
+        pod_hour = self.record.pod_hour
+        return Prospect(pod_hour.times(actual), *(pod_hour.times(actual - each) for each in outcomes))
 
     def summary(self) -> DryRun | Switched:
         """Return the part that a list of many services needs. It does not keep the record in memory."""
@@ -109,7 +110,7 @@ class Result:
                 "keep them, raise spec.tuning.replicas.max."
             )
         if self.record.is_anonymous:
-            yield "Release 0.8.0 recorded only the next step from the actual count, so mode Auto can save more."
+            yield "Release 0.8.0 did not record the need, so the minimum may hide a further saving."
         if any(each.has_miss for each in savings):
             yield (
                 "An objective was missed in a period for which the operator recommends fewer pods. Find the cause "

@@ -264,6 +264,15 @@ def test_a_selector_gives_the_exit_code_of_its_services(cluster: ControlPlane, s
         assert result.exit_code == exit_code, result.output
 
 
+@pytest.mark.full
+def test_the_totals_of_a_fortnight_of_24_services_are_true() -> None:
+    with ControlPlane() as own, Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
+        own.install_crds()
+        measured = fleet.measure(own, prometheus, fleet.Size(services=24, switched_share=0.5, scrape_seconds=120))
+    assert len(measured.errors) == 12
+    assert max(map(abs, measured.errors.values())) < 0.01, measured.errors
+
+
 REQUESTS = {
     "plain": [("POST", "200", 20.0)],
     "accepting": [("POST", "202", 0.02)],

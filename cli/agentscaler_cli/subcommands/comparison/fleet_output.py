@@ -82,7 +82,7 @@ def notes(fleet: Fleet) -> Iterator[str]:
 
 
 def _switched(fleet: Fleet) -> Section:
-    titles = ("Service", "For", "Pod-hours", "Saved", *_saved_titles(), "Objectives met", "Remark")
+    titles = ("Service", "Recorded", "Pod-hours", "Saved", *_saved_titles(), "Objectives met", "Remark")
     in_order = sorted(fleet.switched, key=lambda each: -each.achievement.saved.pod_hours if each.achievement else 0.0)
     total = fleet.achievement
     rows = Rows(titles, [*map(_switched_row, in_order), ("Total", "", *_achievement_cells(total), "", "")])
@@ -118,14 +118,16 @@ def _achievement_cells(achievement: Achievement | None) -> Sequence[str]:
 
 
 def _dry_runs(fleet: Fleet) -> Section:
-    titles = ("Service", "For", "Pod-hours", "Would save", *_saved_titles(), "Remark")
+    titles = ("Service", "Recorded", "Pod-hours", "Recommended", "Would save", *_saved_titles(), "Remark")
     in_order = sorted(fleet.dry_runs, key=lambda each: -each.prospect.most_saved.pod_hours if each.prospect else 0.0)
     total = fleet.prospect
     rows = Rows(titles, [*map(_dry_run_row, in_order), ("Total", "", *_prospect_cells(total), "")])
     if total is None:
         return Section("Would save", DASH, "No service is ready to switch.", rows)
     count = f"{len(fleet.ready)} of {counted(len(fleet.dry_runs), 'service')}"
-    summary = f"Ready to switch: {count}. Mode Auto would have saved {figures.saving_sentence(*total)}."
+    saving = figures.saving_sentence(total.used, total.least_saved, total.most_saved)
+    recommended = percents(total.used.pod_hours, total.saved_as_recommended.pod_hours)
+    summary = f"Ready to switch: {count}. The recommendations save {recommended}. In mode Auto, expect {saving}."
     return Section("Would save", _saved_share(total), summary, rows)
 
 
@@ -138,13 +140,14 @@ def _dry_run_row(dry_run: DryRun) -> Sequence[str]:
 
 def _prospect_cells(prospect: Prospect | None) -> Sequence[str]:
     if prospect is None:
-        return _NO_FIGURES
+        return (DASH, *_NO_FIGURES)
+    recommended = prospect.used.pod_hours - prospect.saved_as_recommended.pod_hours
     ranges = map(amounts, prospect.least_saved, prospect.most_saved)
-    return (amount(prospect.used.pod_hours), _saved_share(prospect), *ranges)
+    return (amount(prospect.used.pod_hours), amount(recommended), _saved_share(prospect), *ranges)
 
 
 def _saved_share(prospect: Prospect) -> str:
-    return percents(*(each.pod_hours for each in prospect))
+    return percents(prospect.used.pod_hours, prospect.least_saved.pod_hours, prospect.most_saved.pod_hours)
 
 
 def _saved_titles() -> list[str]:

@@ -54,7 +54,8 @@ def _parts(fleet: Fleet) -> Iterator[str]:
 
 def _total(section: Section) -> str:
     headline = f"<p><b>{escape(section.headline)}</b> of the pod-hours</p>"
-    return f"<div><h2>{escape(section.title)}</h2>{headline}<p>{escape(section.summary)}</p></div>"
+    summary = escape(section.summary).replace(" %", "&nbsp;%")
+    return f"<div><h2>{escape(section.title)}</h2>{headline}<p>{summary}</p></div>"
 
 
 def _row(cells: Sequence[str]) -> str:

@@ -48,7 +48,8 @@ def print_result(result: Result) -> None:
 def expectation(result: Result) -> Iterator[str]:
     """Yield the range of the saving, if anything was compared."""
     if (prospect := result.prospect) is not None:
-        yield f"In mode Auto, expect the service to save {saving_sentence(*prospect)}."
+        saving = saving_sentence(prospect.used, prospect.least_saved, prospect.most_saved)
+        yield f"In mode Auto, expect the service to save {saving}."
 
 
 def title(result: Result) -> str:

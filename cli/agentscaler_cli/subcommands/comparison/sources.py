@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping
 from itertools import repeat
-from math import ceil
+from math import ceil, isfinite
 from typing import Final, NamedTuple
 
 from agentscaler.core.model.policy import Objectives
@@ -21,14 +21,15 @@ from agentscaler_cli.compare.readings import MAX_PAUSE_SECONDS, Own, Reading, So
 from agentscaler_cli.compare.result import JudgedDifference
 from agentscaler_cli.compare.switch import switched_at
 from agentscaler_cli.compare.usage import DAY_SECONDS
+from agentscaler_cli.terminal.errors import CliError
 
 FINEST_STEP_SECONDS: Final = 15
 """An HPA changes the count at most this often."""
 STEPS_SECONDS: Final = (FINEST_STEP_SECONDS, 30, 60, 120, 300, 600, 1800, 3600)
 MAX_DRY_RUN_STEPS: Final = 6000
 """A day gets steps of 15 s, and a week of two minutes."""
-MAX_TOTALS_STEPS: Final = 1200
-"""Totals need no detail, because each of their steps is a mean."""
+MAX_TOTALS_STEPS: Final = 2100
+"""A week gets steps of five minutes. Each is a mean, so only the edges of a gap are inexact."""
 LONGEST_SECONDS: Final = 90 * DAY_SECONDS
 """How far back a switch is looked for."""
 _RETENTION_STEPS: Final = 100
@@ -108,7 +109,10 @@ def read_retention(history: History, start: float, end: float) -> float | None:
     sparse = Period(end - _RETENTION_STEPS * step_seconds, end, step_seconds)
     matchers = ",".join(_server_matchers(history))
     signs = " or ".join(f"count({metric}{{{matchers}}})" for metric in ("up", metrics.REPLICAS))
-    first_step = min((step for _, values in history.series(signs, sparse) for step in values), default=0)
+    try:
+        first_step = min((step for _, values in history.series(signs, sparse) for step in values), default=0)
+    except CliError:  # A large server may refuse this query, and the verdict does not depend on it.
+        return None
     return (_RETENTION_STEPS - first_step - 1) * step_seconds if first_step else None
 
 
@@ -121,7 +125,8 @@ def _read(history: History, of: Identity, when: Period, wanted: Collection[str],
     columns: dict[_Target, dict[str, dict[int, float]]] = defaultdict(lambda: {each: {} for each in _IN_READING})
     for metric in wanted:
         for labels, values in history.series(_over_time(history, of, metric, function, window), when):
-            columns[_target(labels)][metric].update(zip(values, map(float, values.values()), strict=True))
+            numbers = {step: number for step, text in values.items() if isfinite(number := float(text))}
+            columns[_target(labels)][metric] |= numbers
     sources = [Source(dict(target), _readings(infos[target], each, when)) for target, each in columns.items()]
     return own_readings(sources, of.uid, of.created_at, when.step_seconds)
 
@@ -139,7 +144,7 @@ def _target(labels: Mapping[str, str]) -> _Target:
 
 def _info(labels: Mapping[str, str]) -> metrics.Info:
     uid, control, minimum, maximum = (labels.get(each, "") for each in metrics.INFO_LABELS)
-    return metrics.Info(uid, control, int(minimum or 0), int(maximum or 0))
+    return metrics.Info(uid, control, *(int(each) if each.isdecimal() else 0 for each in (minimum, maximum)))
 
 
 def _over_time(history: History, of: Identity, metric: str, function: str, window_seconds: int) -> str:

@@ -99,7 +99,7 @@ def _missing_json(missing: Sequence[Missing]) -> list[dict[str, str]]:
 def _prospect_json(prospect: Prospect | None) -> dict[str, Any] | None:
     if prospect is None:
         return None
-    return dict(zip(("used", "leastSaved", "mostSaved"), map(_usage_json, prospect), strict=True))
+    return dict(zip(("used", "leastSaved", "mostSaved", "savedAsRecommended"), map(_usage_json, prospect), strict=True))
 
 
 def _achievement_json(achievement: Achievement | None) -> dict[str, Any] | None:

@@ -216,6 +216,22 @@ def test_the_cause_of_a_short_record_is_named(omissions: Omissions, words: str) 
     assert words in found.message
 
 
+@pytest.mark.parametrize(
+    ("reading", "bounds", "expected"),
+    [
+        (finding(20, 6, needed=4), BOUNDS, (2, 15.2, 0, 0)),
+        (finding(6, 6, needed=2), ReplicaPolicy(min=6), (6, 6, 4, 0)),
+        (finding(14, 3, needed=12), ReplicaPolicy(max=3), (1.5, 3, 0, 9)),
+        (finding(4, 1, needed=1, is_work_visible=False), BOUNDS, (4, 4, 0, 0)),
+        (finding(0, 0, needed=0), ReplicaPolicy(min=0), (0, 0, 0, 0)),
+    ],
+)
+def test_the_forecast_stays_within_the_bounds_and_says_what_they_hide(
+    reading: Reading, bounds: ReplicaPolicy, expected: tuple[float, ...]
+) -> None:
+    assert forecast(record((60, reading)), bounds) == pytest.approx(expected)
+
+
 def test_a_missed_objective_is_reported_although_the_counts_agree() -> None:
     state = present(ObjectivesMet=("False", "ObjectiveMissed", "2 % of the runs fail."))
     agreed = record((100, AGREED))

@@ -61,7 +61,7 @@ def test_the_switch_is_when_the_operator_takes_over(modes: str, index: int | Non
 
 
 def test_the_totals_have_only_what_one_can_rely_on(tmp_path: Path) -> None:
-    prospect = Prospect(Usage(100, 50, 10), Usage(10, 5, 1), Usage(20, 10, 2))
+    prospect = Prospect(Usage(100, 50, 10), Usage(10, 5, 1), Usage(20, 10, 2), Usage(15, 7, 1))
     dry_runs = [
         DryRun("a/ready", 1, prospect, (), has_hidden_saving=True),
         DryRun("a/blind", 1, prospect, [Missing(Need.METRICS, "")], has_hidden_saving=False),
