@@ -4,8 +4,8 @@ A dry run cannot tell exactly. Each recommendation is only one step from the act
 pod can serve. In mode Auto, the operator measures that in fuller pods, and finds more or less. It also tests whether
 more pods help, and keeps pods for a while after a peak. The answer is therefore a range around those two counts.
 
-The factors are calibrated with `python -m benchmarks.compare.forecast --tuning`, so that the range contains the outcome
-for at least 80 % of the random agents, and promises too much for at most 5 %.
+The factors are calibrated with `python -m benchmarks.compare.forecast --tuning`. On the 200 other random agents of that
+benchmark, the range contains 92 % of the outcomes, and promises too much for 6 %. The targets are 80 % and 5 %.
 
 Example: a service has 20 pods and a minimum of 1. The operator recommends 6, and the load needs 4. The lowest count is
 2. The highest is 6 + 0.4 * 5 = 8, plus 0.6 of the other 12 pods, which is 15.2.

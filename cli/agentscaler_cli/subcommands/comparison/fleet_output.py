@@ -72,6 +72,8 @@ def notes(fleet: Fleet) -> Iterator[str]:
     yield "Core-hours and GiB-hours are those that the pods request. A negative saving means more pods."
     if fleet.switched:
         yield "A switched service is compared with its own mean before the switch."
+    if len(fleet.ready) > 1:
+        yield "The total range adds up the extremes of all services, so its ends are unlikely."
     usages = [each.used for each in fleet.ready] + [each.used for each in fleet.comparable]
     if unknown := sum(each.core_hours is None for each in usages):
         yield f"The core-hours and GiB-hours lack {counted(unknown, 'service')}, whose requests are not recorded."
@@ -118,7 +120,7 @@ def _achievement_cells(achievement: Achievement | None) -> Sequence[str]:
 
 
 def _dry_runs(fleet: Fleet) -> Section:
-    titles = ("Service", "Recorded", "Pod-hours", "Recommended", "Would save", *_saved_titles(), "Remark")
+    titles = ("Service", "Recorded", "Pod-hours", "Recommended", "Range of saving", *_saved_titles(), "Remark")
     in_order = sorted(fleet.dry_runs, key=lambda each: -each.prospect.most_saved.pod_hours if each.prospect else 0.0)
     total = fleet.prospect
     rows = Rows(titles, [*map(_dry_run_row, in_order), ("Total", "", *_prospect_cells(total), "")])
@@ -127,8 +129,8 @@ def _dry_runs(fleet: Fleet) -> Section:
     count = f"{len(fleet.ready)} of {counted(len(fleet.dry_runs), 'service')}"
     saving = figures.saving_sentence(total.used, total.least_saved, total.most_saved)
     recommended = percents(total.used.pod_hours, total.saved_as_recommended.pod_hours)
-    summary = f"Ready to switch: {count}. The recommendations save {recommended}. In mode Auto, expect {saving}."
-    return Section("Would save", _saved_share(total), summary, rows)
+    summary = f"Ready to switch: {count}. The recommendations save {recommended}. The range is {saving}."
+    return Section("Would save", f"about {recommended}", summary, rows)
 
 
 def _dry_run_row(dry_run: DryRun) -> Sequence[str]:

@@ -53,9 +53,9 @@ def _parts(fleet: Fleet) -> Iterator[str]:
 
 
 def _total(section: Section) -> str:
-    headline = f"<p><b>{escape(section.headline)}</b> of the pod-hours</p>"
+    headline = f"<p><b>{escape(section.headline)}</b></p>"
     summary = escape(section.summary).replace(" %", "&nbsp;%")
-    return f"<div><h2>{escape(section.title)}</h2>{headline}<p>{summary}</p></div>"
+    return f"<div><h2>{escape(section.title)} (pod-hours)</h2>{headline}<p>{summary}</p></div>"
 
 
 def _row(cells: Sequence[str]) -> str:

@@ -78,7 +78,14 @@ def test_the_totals_have_only_what_one_can_rely_on(tmp_path: Path) -> None:
     assert fleet.achievement.saved == pytest.approx((4, 8, 4))
     write_report(tmp_path / "report.html", fleet)
     page = (tmp_path / "report.html").read_text()
-    for words in ("<b>40 %</b>", "<b>10 to 20 %</b>", "minimum hides a saving", "load differs", "no earlier record"):
+    for words in (
+        "<b>40 %</b>",
+        "<b>about 15 %</b>",
+        "10 to 20 %",
+        "minimum hides a saving",
+        "load differs",
+        "no earlier record",
+    ):
         assert words in page
     assert "<script>" not in page
     assert "internal" not in page
