@@ -219,7 +219,7 @@ def test_the_cause_of_a_short_record_is_named(omissions: Omissions, words: str) 
 @pytest.mark.parametrize(
     ("reading", "bounds", "expected"),
     [
-        (finding(20, 6, needed=4), BOUNDS, (2, 15.2, 0, 0)),
+        (finding(20, 6, needed=4), BOUNDS, (2, 16.55, 0, 0)),
         (finding(6, 6, needed=2), ReplicaPolicy(min=6), (6, 6, 4, 0)),
         (finding(14, 3, needed=12), ReplicaPolicy(max=3), (1.5, 3, 0, 9)),
         (finding(4, 1, needed=1, is_work_visible=False), BOUNDS, (4, 4, 0, 0)),
