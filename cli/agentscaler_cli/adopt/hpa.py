@@ -6,6 +6,7 @@ import json
 from decimal import Decimal
 from typing import Any, Final
 
+from agentscaler.files.manifest_objects import at
 from agentscaler.kube.read.autoscalers import DIRECTIONS, is_disabled
 from agentscaler_cli.adopt.draft import Body, Draft, mapping, mappings
 from agentscaler_cli.adopt.pod_metrics import record_hpa_metric
@@ -61,6 +62,11 @@ def carry_behavior(draft: Draft, origin: str, behavior: Any) -> None:
     if is_disabled(directions):  # The autoscaler was switched off, and the operator would never scale either.
         for each in DIRECTIONS:
             del directions[each]["selectPolicy"]
+    elif at(directions, "scaleUp", "selectPolicy") == "Disabled":  # Something else has added the pods so far.
+        del directions["scaleUp"]["selectPolicy"]
+        draft.omit(
+            f"{origin}.scaleUp.selectPolicy", "The operator would never add a pod. For that, set spec.pausedScaleOut."
+        )
     for direction, rules in directions.items():
         for name, value in rules.items():
             written = f"{Decimal(str(value)):f}" if name == "tolerance" and isinstance(value, float) else value

@@ -6,9 +6,10 @@ import json
 from typing import Any
 
 from agentscaler.api.crd import KIND
-from agentscaler.files.manifest_objects import title
+from agentscaler.files.manifest_objects import Body, title
 from agentscaler.sidecar.args import LISTEN_PORT
 from agentscaler.sidecar.running import args_of, sidecar_of
+from agentscaler.sidecar.shutdown import agent_has_own_hook
 from agentscaler_cli.adopt.ingress import why_not
 from agentscaler_cli.inject import workloads
 from agentscaler_cli.inject.stream import InjectError
@@ -54,15 +55,26 @@ def for_requests(subject: Subject) -> Advice:
         return gate
     if live.owner.controller:
         return Advice((no_input(f"{live.owner.controller} owns {name}, and would remove a gate."), seen))
-    if refusal := _refusal(subject, fields):
-        return Advice((no_input(f"The pods cannot have a gate: {refusal}"), seen))
+    try:
+        drawback = _drawback(subject, _gated_pod(subject, fields))
+    except InjectError as error:
+        return Advice((no_input(f"The pods cannot have a gate: {error}"), seen))
+    if not drawback:
+        return gate
+    by_hand = Note("If you accept that, add these fields, and follow `agentscaler status`.", as_patch(fields))
+    return Advice((no_input(drawback), seen, by_hand))
+
+
+def _drawback(subject: Subject, gated_pod: Body) -> str:
+    name = title(subject.workload)
     if cause := rollout_outage(subject.workload):
-        problem = no_input(f"Adding a gate would cause an outage, because {name} {cause}.")
-        by_hand = Note(
-            "If you accept one such outage, add these fields, and follow `agentscaler status`.", as_patch(fields)
+        return f"Adding a gate would cause an outage, because {name} {cause}."
+    if agent_has_own_hook(gated_pod):
+        return (
+            f"The agent of {name} has its own preStop hook, so a gate could not let its runs finish, and `agentscaler "
+            "compare` would advise against a switch. Remove the hook if you can."
         )
-        return Advice((problem, seen, by_hand))
-    return gate
+    return ""
 
 
 def _fields(subject: Subject) -> dict[str, Any]:
@@ -88,17 +100,17 @@ def _seen(subject: Subject) -> str:
     return f"{seen} {why_not(subject.draft.ingress_metric)}" if subject.draft.ingress_metric else seen
 
 
-def _refusal(subject: Subject, fields: dict[str, Any]) -> str:
-    """Return the error with which `agentscaler inject` would reject the live objects, or ""."""
+def _gated_pod(subject: Subject, fields: dict[str, Any]) -> Body:
+    """Return the pod spec that `agentscaler inject` would make of the live objects.
+
+    Raises:
+        InjectError: The command would reject them.
+    """
     live = subject.live
     spec = {"scaleTargetRef": subject.draft.spec["scaleTargetRef"], **fields}
     adopting = {"kind": KIND, "metadata": subject.draft.metadata, "spec": spec}
     routes = routes_of(live.services, live.beside(*ROUTE_KINDS))
     manifests = "\n".join(map(json.dumps, [live.body, *live.services, *routes]))
-    try:
-        workloads.inject(
-            manifests, workloads.Options(agent_deployments=[adopting], unnamed_port={"": UnnamedPort.ROUTE})
-        )
-    except InjectError as error:
-        return str(error)
-    return ""
+    options = workloads.Options(agent_deployments=[adopting], unnamed_port={"": UnnamedPort.ROUTE})
+    stream, _ = workloads.inject(manifests, options)
+    return dict(stream.objects()[0]["spec"]["template"]["spec"])

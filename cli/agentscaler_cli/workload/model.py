@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from agentscaler.api.crd import KIND
 from agentscaler.api.target import DEFAULT_KIND
-from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of, same_namespace
+from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, same_namespace, title
 from agentscaler.kube.manifests.owned_objects import OUR_MANAGERS
 from agentscaler_cli.workload import helm, single_copy, traffic
 from agentscaler_cli.workload.owner import LAST_APPLIED, Owner, owner_of
@@ -118,6 +118,13 @@ class Workload:
         """A volume that all pods mount, although only one node can."""
         claims = self.beside(single_copy.CLAIM) if single_copy.claim_names(self.body) else ()
         return single_copy.shared_claim(self.body, claims)
+
+    @cached_property
+    def siblings(self) -> list[Workload]:
+        """The other workloads of its Helm release, in its namespace."""
+        bodies = self.beside(*WORKLOADS) if self.owner.release else ()
+        others = (Workload(each, self.lister) for each in bodies if title(each) != title(self.body))
+        return [each for each in others if each.owner.release == self.owner.release]
 
     def helm_secrets(self, selector: str = "") -> Sequence[Body]:
         """Return the Secrets with the revisions of its Helm release. A selector begins with a comma."""

@@ -12,13 +12,13 @@ from functools import cached_property
 from typing import Final
 
 from agentscaler.api.conditions import ConditionType, Reason, find_condition
-from agentscaler.files.manifest_objects import WORKLOADS, Body, at, name_of, namespace_of, title
+from agentscaler.files.manifest_objects import Body, at, name_of, namespace_of, title
 from agentscaler.files.yaml_files import dumped
 from agentscaler.kube.read.autoscalers import HANDED_OVER, is_active
 from agentscaler.sidecar.running import sidecar_of
 from agentscaler_cli.terminal.notes import Note
 from agentscaler_cli.workload import in_place
-from agentscaler_cli.workload.model import HTTP_SCALED_OBJECT, Workload
+from agentscaler_cli.workload.model import AUTOSCALER_ANNOTATION, HTTP_SCALED_OBJECT, Workload
 from agentscaler_cli.workload.owner import owner_of
 from agentscaler_cli.workload.ports import PORT_NAME, UnnamedPort, pod_ports, unnamed_services
 from agentscaler_cli.workload.single_copy import rollout_outage
@@ -52,17 +52,20 @@ class Adoption:
         return at(self.agent_deployment, "spec", "gate") is not None and not self.has_gate
 
     @property
+    def absent_autoscaler(self) -> str:
+        """The autoscaler that `adopt` has converted, if it is gone. In mode Auto, `inject` removes it."""
+        converted = at(self.agent_deployment, "metadata", "annotations", AUTOSCALER_ANNOTATION)
+        return "" if self.workload.autoscalers else str(converted or "")
+
+    @property
     def keeps_replicas(self) -> bool:
         """Whether `inject` leaves `replicas` in the manifest."""
-        return self.mode == "Recommend" and not self.workload.autoscalers
+        return self.mode == "Recommend" and not self.workload.autoscalers and not self.absent_autoscaler
 
     @cached_property
     def deployed_together(self) -> list[Adoption]:
         """This one, and the other adopted workloads of its Helm release."""
-        own = self.workload
-        bodies = own.beside(*WORKLOADS) if own.owner.release else ()
-        others = (Workload(each, own.lister) for each in bodies if title(each) != title(own.body))
-        siblings = (each for each in others if each.owner.release == own.owner.release)
+        siblings = self.workload.siblings
         return [self, *(Adoption(each, each.agent_deployment) for each in siblings if each.agent_deployment)]
 
     def command(self, words: str) -> str:
@@ -88,18 +91,15 @@ def _restore_autoscaler(of: Adoption) -> Note | None:
     return _note(f"The mode is {of.mode}, so enable {title(handed_over)} again.", of.handover("--undo"))
 
 
-def _align_count(of: Adoption) -> Note | None:
-    """Precede the release that adds the gate, if that release would apply a lower count."""
-    for each in of.deployed_together if of.lacks_gate else ():
-        workload = each.workload
-        stated = workload.manifest_value(workload.body, "spec", "replicas") if each.keeps_replicas else None
-        if isinstance(stated, int) and stated < workload.replicas:
-            return Note(
-                f"{title(workload.body)} has {workload.replicas} replicas, but its manifest sets {stated}, so the "
-                f"release that adds the gate would remove pods. First set the count to {workload.replicas} in your "
-                "manifest or in the chart's values, and deploy that."
-            )
-    return None
+def _bring_back_autoscaler(of: Adoption) -> Note | None:
+    if of.mode != "Recommend" or not of.absent_autoscaler:
+        return None
+    text = (
+        f"Nothing scales {title(of.workload.body)}, because {of.absent_autoscaler} is gone. If that is intended, "
+        f"remove the annotation {AUTOSCALER_ANNOTATION} from the AgentDeployment. If `agentscaler inject` has removed "
+        "it, this command brings it back."
+    )
+    return _release(of, text)
 
 
 def _add_gate(of: Adoption) -> Note | None:
@@ -154,7 +154,7 @@ def _switch(of: Adoption) -> Note | None:
 
 _RULES: Final[tuple[Callable[[Adoption], Note | None], ...]] = (
     _restore_autoscaler,
-    _align_count,
+    _bring_back_autoscaler,
     _add_gate,
     _become_ready,
     _switch,
@@ -182,7 +182,7 @@ def controller_obstacle(workload: Workload) -> str:
 
 def _after_mode_auto(of: Adoption) -> Note | None:
     """Return what keeps the operator from setting the count for good."""
-    if by_hand := manifest_step(of):
+    if by_hand := _remove_replicas(of) or edit_autoscaler(of.workload):
         return by_hand
     if active := next(filter(is_active, of.workload.autoscalers), None):
         text = f"This command disables {title(active)}. Leave it in your manifests or in the chart."
@@ -190,12 +190,11 @@ def _after_mode_auto(of: Adoption) -> Note | None:
     return None
 
 
-def manifest_step(of: Adoption) -> Note | None:
-    """Return the change for a manifest whose next release would undo the switch, or None if it would not."""
+def _remove_replicas(of: Adoption) -> Note | None:
     workload = of.workload
     owner = workload.owner
     if not workload.manifest_sets_replicas:
-        return _edit_autoscaler(workload)
+        return None
     problem = f"The manifest of {title(workload.body)} sets replicas, so each release would reset the count."
     if owner.is_plain_helm:
         return _release(of, f"{problem} This command removes that field and any autoscaler.")
@@ -210,12 +209,13 @@ def manifest_step(of: Adoption) -> Note | None:
     return _note(text + again, of.handover())
 
 
-def _edit_autoscaler(workload: Workload) -> Note | None:
+def edit_autoscaler(workload: Workload) -> Note | None:
+    """Return the change for the manifest of an autoscaler, if its next release would undo a change in the cluster."""
     for autoscaler in filter(is_active, workload.autoscalers):
         if any(workload.manifest_value(autoscaler, *path) is not None for path in in_place.fields(autoscaler)):
             return Note(
-                f"The manifest of {title(autoscaler)} states a field that disables it, so a release would undo a "
-                "change in the cluster. When the AgentDeployment is in mode Auto and Ready, merge these fields into "
+                f"The manifest of {title(autoscaler)} states a field that `handover` would change, so a release would "
+                "undo that. When the AgentDeployment is in mode Auto and Ready, merge these fields into "
                 "that manifest or into the chart's values.",
                 dumped(in_place.disabling(autoscaler)),
             )
@@ -224,6 +224,8 @@ def _edit_autoscaler(workload: Workload) -> Note | None:
 
 def _release(of: Adoption, text: str) -> Note:
     """Return the step that deploys the workload through `inject`, with the AgentDeployments as they are by then."""
+    if stale := _stale_count(of):
+        return stale
     owner = of.workload.owner
     losing_replicas = [
         each.workload.argument
@@ -249,6 +251,20 @@ def _release(of: Adoption, text: str) -> Note:
         apply = of.command(f"kubectl apply{' --server-side' * owner.applies_server_side} -f -")
         commands.append(f"agentscaler {' '.join(inject)} < MANIFEST | {apply}")
     return _note(text, " && ".join(commands))
+
+
+def _stale_count(of: Adoption) -> Note | None:
+    """Precede a release that would change the count of a workload. Helm 4 would fail halfway instead."""
+    freed = {title(each.workload.body) for each in of.deployed_together if not each.keeps_replicas}
+    for workload in (of.workload, *of.workload.siblings):
+        stated = None if title(workload.body) in freed else workload.manifest_value(workload.body, "spec", "replicas")
+        if isinstance(stated, int) and stated != workload.replicas:
+            return Note(
+                f"The next step is a release, which would change the replicas of {title(workload.body)} from "
+                f"{workload.replicas} to the {stated} of its manifest. First set the count to {workload.replicas} in "
+                "your manifest or in the chart's values, and deploy that."
+            )
+    return None
 
 
 def _helm_upgrade(of: Adoption, inject: list[str]) -> str:

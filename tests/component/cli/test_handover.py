@@ -184,7 +184,7 @@ async def test_plain_upgrades_and_rollbacks_keep_the_count_and_the_disabled_hpa(
 @pytest.mark.parametrize(
     ("edit", "advice"),
     [
-        (("deployment.yaml", ONLY_WITHOUT_AUTOSCALING, "{{- if true }}"), "--post-renderer agentscaler"),
+        (("deployment.yaml", ONLY_WITHOUT_AUTOSCALING, "{{- if true }}"), "must not set replicas"),
         (("hpa.yaml", "  minReplicas:", "  behavior: {scaleUp: {selectPolicy: Max}}\n  minReplicas:"), "merge these"),
     ],
     ids=["replicas", "selectPolicy"],

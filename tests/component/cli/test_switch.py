@@ -44,6 +44,9 @@ def test_switch_release_and_way_back_keep_the_count(service: Service, version: s
         release.deploy_for(service.file)
         assert service.pods().isdisjoint(before)
     assert not service.has_hpa()
+    service.kubectl("apply", f"--filename={service.file}")
+    with pytest.raises(AssertionError, match="deploy a release with that file"):
+        service.hand_over("--undo")
 
     with service.keeps_pods():
         service.change_mode("Auto", "Recommend")

@@ -18,7 +18,7 @@ from agentscaler_cli.terminal.notes import Note
 from agentscaler_cli.workload import in_place
 from agentscaler_cli.workload.model import HANDOVER_MANAGER, Workload
 from agentscaler_cli.workload.reader import Reader, path_of
-from agentscaler_cli.workload.steps import Adoption, controller_obstacle, manifest_step
+from agentscaler_cli.workload.steps import Adoption, controller_obstacle, edit_autoscaler
 
 WAIT_SECONDS: Final = 60.0
 """How long the operator may take to report a change."""
@@ -33,18 +33,25 @@ def disable_autoscalers(cluster: Cluster, workload: Workload, *, is_dry_run: boo
         KubeError: A request failed.
     """
     body = workload.agent_deployment
-    if body is None or (adoption := Adoption(workload, body, cluster.context)).mode != "Auto":
+    if body is None or Adoption(workload, body).mode != "Auto":
         yield f"No autoscaler was disabled, because no AgentDeployment in mode Auto scales {title(workload.body)}."
         return
     if obstacle := controller_obstacle(workload):
         raise CliError(obstacle)
-    if step := manifest_step(adoption):
-        yield step
-        return
     active = list(filter(is_active, workload.autoscalers))
+    titles = " and ".join(map(title, active))
+    if workload.manifest_sets_replicas:
+        rest = f" {titles} stays active until `inject` retires it, or until you run this command again." * bool(active)
+        yield Note(
+            "The next release must not set replicas, or it resets the count. Remove that field from your manifest, or "
+            f"deploy through `agentscaler inject`. For a chart, `agentscaler status` prints that command.{rest}"
+        )
+        return
     if not active:
         return
-    titles = " and ".join(map(title, active))
+    if step := edit_autoscaler(workload):
+        yield Note(f"{titles} stays active. {step.text}", step.block)
+        return
     if problem := _why_unready(_wait(cluster, body, _is_observed), workload):
         yield f"{titles} stays active, and this command must run again later. {problem}"
         return
@@ -73,6 +80,12 @@ def restore_autoscalers(cluster: Cluster, workload: Workload, *, is_dry_run: boo
             raise CliError(
                 f"this command has not disabled {title(autoscaler)}: enable it in its manifest, and deploy that"
             )
+    body = workload.agent_deployment
+    if body is not None and (absent := Adoption(workload, body).absent_autoscaler):
+        raise CliError(
+            f"{absent} is gone, so nothing would scale {title(workload.body)} outside mode Auto. If `inject` has "
+            "removed it, set the mode to Recommend in your file, deploy a release with that file, and then apply it"
+        )
     if not workload.autoscalers:
         yield (
             f"{title(workload.body)} has no autoscaler to enable. Outside mode Auto, a release applies the count of "

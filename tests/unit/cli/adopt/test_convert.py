@@ -231,6 +231,11 @@ def test_a_disabled_hpa_does_not_disable_the_operator(up: str, expected: str | N
     assert replicas.get("behavior", {}).get("scaleDown", {}).get("selectPolicy") == expected
 
 
+def test_an_hpa_that_only_scales_in_does_not_keep_the_operator_from_scaling_out() -> None:
+    replicas, comments = adopted(hpa(behavior={"scaleUp": {"selectPolicy": "Disabled"}}))
+    assert ("behavior" in replicas, "spec.pausedScaleOut" in comments) == (False, True)
+
+
 def with_volume(mode: str, replicas: int) -> list[Body]:
     pod = {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]}
     workload = {**TARGET, "metadata": {"name": "web"}, "spec": {"replicas": replicas, "template": {"spec": pod}}}

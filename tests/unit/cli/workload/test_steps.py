@@ -71,6 +71,23 @@ def test_a_dry_run_that_is_not_ready_is_not_told_to_wait() -> None:
     assert ("rbac.scaleTargets" in found, "compare" in found) == (True, False)
 
 
+@pytest.mark.parametrize(("is_adopted", "waits"), [(False, True), (True, False)])
+def test_a_release_waits_if_it_would_reset_another_workload(is_adopted: bool, waits: bool) -> None:
+    web = workload("web", metadata=HELM)
+    others = [workload("jobs", metadata=HELM), *[agent_deployment("jobs", "Auto")] * is_adopted]
+    found = step(web, GATE, *others, release(web, workload("jobs", replicas=1)))
+    assert ("Deployment shop/jobs from 3 to the 1" in found, "$" in found) == (waits, not waits)
+
+
+def test_a_dry_run_brings_back_the_hpa_that_inject_has_removed() -> None:
+    web = workload("web", metadata=HELM)
+    adopting = agent_deployment("web", "Recommend")
+    adopting["metadata"]["annotations"] = {"agentscaler.dev/autoscaler": "HorizontalPodAutoscaler/web"}
+    found = step(web, adopting, release(without_replicas(web)))
+    assert ("Nothing scales" in found, "helm upgrade" in found) == (True, True)
+    assert "Nothing scales" not in step(web, adopting, hpa(), release(without_replicas(web)))
+
+
 def test_a_gitops_tool_is_suspended_before_the_handover_of_replicas() -> None:
     assert "suspend the sync of Argo CD" in step(workload("web", metadata=ARGO), AUTO, hpa())
 

@@ -61,6 +61,12 @@ def test_no_gate_is_proposed_if_adding_it_is_an_outage() -> None:
     assert "would cause an outage" in draft.input
 
 
+@pytest.mark.parametrize(("command", "has_gate"), [(["kill", "-SIGINT", "1"], False), (["sleep", "5"], True)])
+def test_no_gate_is_proposed_that_a_hook_would_keep_from_draining(command: list[str], has_gate: bool) -> None:
+    agent = container("app", http=8000) | {"lifecycle": {"preStop": {"exec": {"command": command}}}}
+    assert ("gate" in adopted(workload("web", agent), service("web", "http")).spec) is has_gate
+
+
 def test_the_stated_container_is_the_agent() -> None:
     celery = {"name": "worker", "command": ["celery", "-A", "app", "worker"]}
     body = workload("jobs", container("nginx", proxy=8080), celery)
