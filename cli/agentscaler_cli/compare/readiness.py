@@ -51,6 +51,7 @@ class Need(StrEnum):
     TIME = "enough time"
     HEALTH = "healthy service"
     SAFE_SAVING = "safe saving"
+    HANDOVER = "handover"
 
 
 class Missing(NamedTuple):
@@ -73,6 +74,12 @@ class Present:
     def condition(self, kind: ConditionType) -> Condition | None:
         """Return a condition of the status."""
         return find_condition(self.status.get("conditions") or (), kind, Reason.INTERNAL_ERROR)
+
+    @property
+    def unfinished_switch(self) -> str | None:
+        """The message of a conflict that keeps the operator from setting the count in mode Auto, or None."""
+        conflict = self.condition(ConditionType.CONFLICT)
+        return conflict.message if self.mode is Mode.AUTO and conflict is not None and conflict.status else None
 
     @property
     def missed_objective(self) -> str | None:
@@ -117,6 +124,8 @@ def missing(
         omissions: Why that record may be short.
         also_missed: Stretches with a missed objective that the record itself does not show.
     """
+    if conflict := present.unfinished_switch:
+        return [Missing(Need.HANDOVER, conflict)]
     if present.mode is not Mode.RECOMMEND:
         message = (
             f"spec.tuning.replicas.mode is {present.mode}, so the operator records no recommendation. "

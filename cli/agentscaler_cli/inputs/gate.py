@@ -45,8 +45,13 @@ def for_requests(subject: Subject) -> Advice:
         ports = " and on ".join(map(str, live.entrances))
         remedy = "Run `agentscaler adopt` again with --port, and the port that receives the agent's work."
         return Advice((no_input(f"Requests arrive on {ports}. {remedy}"), seen))
+    if not live.entrances and not live.services:
+        remedy = "If clients reach the pods in another way, run `agentscaler adopt` again with --port."
+        return Advice((no_input(f"No Service sends requests to {name}. {remedy}"), seen))
     fields = _fields(subject)
     doubt = "" if subject.survey.names else " Prometheus has no metrics of the pods."
+    if not any(each.is_http for each in live.entrances):
+        doubt += " Nothing shows that the port serves HTTP, and a gate breaks any other protocol."
     place = f" in front of {live.entrances[0]}" if live.entrances else ""
     gate = Advice(
         (found(f"a gate{place}. This sidecar proxy measures the requests, and limits nothing.{doubt}"), seen), fields

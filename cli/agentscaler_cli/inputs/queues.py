@@ -96,8 +96,11 @@ def without_queue(subject: Subject) -> Advice:
     problem = f"The container {subject.worker_sign}, so it seems to take jobs from a queue."
     exported = _exported_queues(subject)
     if not exported:
-        remedy = "Export its broker's metrics, and set tuning.replicas.externalDemand."
-        return Advice((no_input(f"{problem} {remedy} See docs/how-to/scale-on-a-queue.md."),))
+        remedy = "Export the number of its waiting jobs, and set tuning.replicas.externalDemand."
+        pages = (
+            "See docs/how-to/scale-on-a-queue.md, and docs/how-to/frameworks/stacks.md for workers without a broker."
+        )
+        return Advice((no_input(f"{problem} {remedy} {pages}"),))
     names = sorted(exported)[:_MAX_LISTED]
     remedy = f"The namespace exports {', '.join(names)}. Name the worker's own queue like this. {_ONE_JOB}"
     return Advice((no_input(f"{problem} {remedy}", as_patch({DEMAND: exported[names[0]]})),))

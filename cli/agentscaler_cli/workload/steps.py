@@ -255,16 +255,19 @@ def _release(of: Adoption, text: str) -> Note:
 
 def _stale_count(of: Adoption) -> Note | None:
     """Precede a release that would change the count of a workload. Helm 4 would fail halfway instead."""
+    changes = {
+        title(each.body): f"{title(each.body)} has {each.replicas} replicas, and its manifest sets {stated}."
+        for each in (of.workload, *of.workload.siblings)
+        if isinstance(stated := each.manifest_value(each.body, "spec", "replicas"), int) and stated != each.replicas
+    }
     freed = {title(each.workload.body) for each in of.deployed_together if not each.keeps_replicas}
-    for workload in (of.workload, *of.workload.siblings):
-        stated = None if title(workload.body) in freed else workload.manifest_value(workload.body, "spec", "replicas")
-        if isinstance(stated, int) and stated != workload.replicas:
-            return Note(
-                f"The next step is a release, which would change the replicas of {title(workload.body)} from "
-                f"{workload.replicas} to the {stated} of its manifest. First set the count to {workload.replicas} in "
-                "your manifest or in the chart's values, and deploy that."
-            )
-    return None
+    if changes.keys() <= freed:
+        return None
+    # The user's own release may lack `inject`, so it would reset the freed workloads too.
+    return Note(
+        f"The next step is a release, which would change a replica count. {' '.join(changes.values())} First put each "
+        "present count into your manifest or into the chart's values, and deploy them together."
+    )
 
 
 def _helm_upgrade(of: Adoption, inject: list[str]) -> str:

@@ -168,7 +168,7 @@ def test_count_survives_a_dry_run_with_a_gate_the_switch_and_the_way_back(
     service.adopt(f"--prometheus={prometheus.url}")
     with service.keeps_count():
         service.kubectl("apply", f"--filename={service.file}")
-        assert f"First set the count to {PODS}" in " ".join(service.agentscaler("status", NAME).split())
+        assert f"has {PODS} replicas, and its manifest sets 1" in " ".join(service.agentscaler("status", NAME).split())
         release.values = {"replicaCount": PODS}
         release.deploy()
         release.shell(printed_command(service).replace("CHART", str(release.chart)))

@@ -33,7 +33,7 @@ from agentscaler_cli.terminal.options import (
 from agentscaler_cli.workload.model import Workload, among, targets
 from agentscaler_cli.workload.single_copy import CLAIM
 
-_STATUS: Final = "Once the manifest is applied, `agentscaler status NAME` always prints the next step."
+_STATUS: Final = "Once the manifest is applied, `agentscaler status NAME` prints the next step."
 
 
 def adopt(

@@ -59,7 +59,8 @@ class Judge:
         with self._lock:
             server = self._servers.of(spec)
         with History(server) as history:
-            change = self._change(history, of) if present.mode is Mode.AUTO else None
+            has_switched = present.mode is Mode.AUTO and not present.unfinished_switch
+            change = self._change(history, of) if has_switched else None
             record, omissions = self._record(history, of, policy, is_wanted=change is None)
             # A record of release 0.8.0 does not say when an objective was missed.
             differences = largest_differences(record) if with_differences or record.is_anonymous else []

@@ -246,3 +246,8 @@ def test_an_object_needs_a_dry_run_and_a_status() -> None:
     good = record((100, AGREED))
     assert needs(replace(present(), mode=Mode.AUTO), good) == [Need.DRY_RUN]
     assert needs(replace(present(), status={}), good) == [Need.OPERATOR]
+
+
+def test_mode_auto_beside_an_active_autoscaler_needs_the_handover() -> None:
+    conflict = {"type": "Conflict", "status": "True", "reason": "ForeignAutoscaler", "message": "Run handover."}
+    assert needs(Present(Mode.AUTO, {"conditions": [conflict]}), record((100, AGREED))) == [Need.HANDOVER]

@@ -76,7 +76,13 @@ def test_a_release_waits_if_it_would_reset_another_workload(is_adopted: bool, wa
     web = workload("web", metadata=HELM)
     others = [workload("jobs", metadata=HELM), *[agent_deployment("jobs", "Auto")] * is_adopted]
     found = step(web, GATE, *others, release(web, workload("jobs", replicas=1)))
-    assert ("Deployment shop/jobs from 3 to the 1" in found, "$" in found) == (waits, not waits)
+    assert ("Deployment shop/jobs has 3 replicas" in found, "$" in found) == (waits, not waits)
+
+
+def test_the_advice_to_deploy_the_present_counts_names_every_workload_that_would_be_reset() -> None:
+    reset = release(workload("web", replicas=1), workload("jobs", replicas=1))
+    found = step(workload("web", metadata=HELM), GATE, hpa(), workload("jobs", metadata=HELM), reset)
+    assert ("shop/web has 3" in found, "shop/jobs has 3" in found) == (True, True)
 
 
 def test_a_dry_run_brings_back_the_hpa_that_inject_has_removed() -> None:
@@ -124,7 +130,7 @@ def test_the_command_for_the_gate_fits_the_tool(metadata, command: str) -> None:
 def test_the_gate_waits_until_the_manifest_has_the_live_count() -> None:
     web = workload("web", metadata=HELM)
     found = step(web, GATE, release(workload("web", replicas=1)))
-    assert ("First set the count to 3" in found, "$" in found) == (True, False)
+    assert ("has 3 replicas, and its manifest sets 1" in found, "$" in found) == (True, False)
     assert "$ kubectl get agd" in step(web, GATE, release(web))
 
 

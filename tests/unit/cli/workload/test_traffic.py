@@ -55,6 +55,12 @@ def test_a_headless_service_does_not_make_a_worker_a_server(name: str, has_gate:
     assert ("gate" in draft.spec) is has_gate
 
 
+def test_pods_without_a_service_get_a_gate_only_on_a_stated_port() -> None:
+    body = workload("queue", container("app", queue=8000))
+    assert "gate" not in adopted(body).spec
+    assert adopted(body, stated_port=8000).spec["gate"] == {"port": 8000}
+
+
 def test_no_gate_is_proposed_if_adding_it_is_an_outage() -> None:
     draft = adopted(workload("web", strategy={"type": "Recreate"}), service("web", "http"))
     assert "gate" not in draft.spec
