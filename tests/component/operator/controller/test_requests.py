@@ -193,7 +193,7 @@ async def test_hpa_on_the_target_is_not_overridden_until_it_is_deleted(blind: St
     blind.apply(scaleTargetRef=THEIRS, tuning=tuning(min=4))
     assert await sizes_in(blind, 3, "theirs") == [1] * 3
     assert state_of(blind, "Conflict") == ("True", "ForeignAutoscaler")
-    for words in (f"HorizontalPodAutoscaler {blind.namespace}/rival", "agentscaler handover deployment/one"):
+    for words in (f"HorizontalPodAutoscaler {blind.namespace}/rival", "agentscaler handover deployment/theirs"):
         assert words in blind.condition("Conflict")["message"]
     blind.apply(scaleTargetRef=THEIRS, replicas=4, tuning=tuning(mode="Off"))
     assert await sizes_in(blind, 3, "theirs") == [1] * 3
