@@ -216,21 +216,23 @@ def gate_advice(record: AgentDeploymentRecord) -> str:
     if ref.group_kind not in {DEPLOYMENT, STATEFUL_SET, ROLLOUT}:
         return f"{problem} Add the gate to the template of its pods, or remove spec.gate."
     status = f"agentscaler status {record.name} --namespace {record.namespace}"
-    return f"{problem} `{status}` prints the command that adds it with `agentscaler inject`."
+    return f"{problem} `{status}` prints the command that adds it with `agentscaler inject`.{_patch_advice(record)}"
 
 
 def inject_advice(record: AgentDeploymentRecord, *, before_patch: str = "") -> str:
     """Return how to give an adopted workload a current gate. A patch comes second, because it breaks Helm upgrades."""
-    ref = record.target
-    advice = (
+    return (
         "Pipe its original manifest through `agentscaler inject --agent-deployment FILE`, for example as a Helm "
-        "post-renderer. FILE must contain all AgentDeployments of the release."
+        f"post-renderer. FILE must contain all AgentDeployments of the release.{_patch_advice(record, before_patch)}"
     )
-    if not ref.is_deployment:
-        return advice
-    which = f"deployment/{ref.name} --namespace {record.namespace}"
+
+
+def _patch_advice(record: AgentDeploymentRecord, first: str = "") -> str:
+    if not record.target.is_deployment:
+        return ""
+    which = f"deployment/{record.target_name} --namespace {record.namespace}"
     patch = f"agentscaler gate --patch {which} | kubectl patch {which} --patch-file /dev/stdin"
-    return f"{advice} If no tool manages it, {before_patch}run `{patch}`."
+    return f" If no tool manages it, {first}run `{patch}`."
 
 
 def _template(
