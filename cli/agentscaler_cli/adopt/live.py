@@ -28,7 +28,8 @@ def convert_named(reader: Reader, wanted: Named) -> list[Draft]:
     place, kind, name = wanted
     if kind == KIND:
         target = project(reader.cluster.get(place, name)).target
-        kind, name = target.kind, target.name
+        kind = target.kind
+        name = target.name
     if kind in WORKLOADS:
         return [convert_workload(reader.of(reader.find(place, kind, name)))]
     autoscalers = [*reader.listed(SCALED_OBJECT, place), *reader.listed(HPA, place)]

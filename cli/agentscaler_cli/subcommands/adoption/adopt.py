@@ -99,7 +99,8 @@ def adopt(
             options = ServerOptions(prometheus, config, operator_service=operator_service)
             with Cluster(kubeconfig, context) as cluster, Servers(cluster, options) as servers:
                 adopted = LiveAdoption(cluster, servers, options, port).run(selection, drafts)
-            drafts, failures = adopted.drafts, adopted.failures
+            drafts = adopted.drafts
+            failures = adopted.failures
             remarks += adopted.remarks
     except AdoptError as error:
         fail(CliError(printable(str(error)), exit_code=2))
