@@ -7,6 +7,7 @@ import time
 import pytest
 
 from agentscaler_gate.work.jobs import ASSUMED_LOAD_SECONDS, QUIET_SECONDS
+from agentscaler_gate.work.outlook import DrainLimits
 from e2e.protocols.pod import Pod, pod
 from e2e.protocols.workers import WORKERS
 from harness.process import WAIT_TIMEOUT_SECONDS
@@ -46,7 +47,9 @@ def test_a_drain_loses_no_job(pod: Pod, server: str, client: str, jobs: int) -> 
     pod.start(server, client, jobs)
     pod.wait_for_files("started-*", jobs)
     in_background = server != "mcp"
-    assert (pod.drain(jobs) > 0) == in_background
+    # The GET stream of the session is new, so it may still deliver an answer. The drain waits for that until its limit.
+    within_seconds = DrainLimits().silent_seconds if server == "mcp" else QUIET_SECONDS
+    assert (pod.drain(jobs, within_seconds=within_seconds) > 0) == in_background
     assert pod.metric("agent_early_responses_total") == (jobs if in_background else 0)
     if server == "mcp":  # the session's idle GET stream has added no run
         assert pod.metric('agent_requests_total{status="success"}') == jobs
