@@ -1,4 +1,4 @@
-"""A manifest with only a target and objectives measures services that use the real exporter libraries.
+"""A manifest that names no metrics measures services that use the real exporter libraries.
 
 The API server, Prometheus and the operator are real. The kubelet is simulated, so each service is a process that runs
 beside its pod. All services run at the same time, under the same load.
@@ -61,6 +61,7 @@ def bare_manifest(name: str) -> dict[str, Any]:
         "spec": {
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name},
             "objectives": {"latency": {"quantile": "0.95", "targetMilliseconds": 30000}},
+            "tuning": {"replicas": {"max": 1}},  # No process would run beside a second pod.
         },
     }
 
