@@ -559,6 +559,38 @@ class TestEarlyResponses:
         assert pods(loop) == 1
 
 
+class TestWorkBecomesVisible:
+    """The first measurement comes from pods that have just started, so it is too low."""
+
+    COUNTING = policy(gate={"providers": ["openai"]}, tuning={"replicas": BOUNDS, "workers": {"initial": 4}})
+
+    @pytest.fixture(params=[QUICK, TestEarlyResponses.JOBS], ids=["no run", "early responses beside runs"])
+    def counted(self, request):
+        """Return a service whose jobs have been unseen for long, and a function that shows some of them."""
+        loop = adopt(gate={})
+        loop.target = replace(loop.target, template="without providers")
+        run(loop, 20, request.param)
+        loop.policy = self.COUNTING
+        loop.target = replace(loop.target, template="with providers", release_runs=NO_RUNS)
+        run(loop, 0.25, request.param)
+        assert pods(loop) == FOUND
+        loop.target = replace(loop.target, release_runs=None)
+
+        def show(minutes, jobs):
+            run(loop, minutes, request.param | {"provider_call_rate": 1.0, "background_runs": jobs})
+            return pods(loop)
+
+        return show
+
+    def test_a_low_first_measurement_removes_no_pod(self, counted):
+        assert [counted(0.25, jobs) for jobs in (4.0, 5.0, 11.0, 16.0)] == [FOUND] * 4
+        assert counted(1, 28.0) > FOUND
+
+    def test_spare_pods_leave_after_the_stabilization_window(self, counted):
+        assert counted(2.5, 5.0) == FOUND
+        assert counted(1, 5.0) < FOUND
+
+
 class TestStatus202:
     """The service has no gate. Its uploads are slow, so they pass as runs."""
 
