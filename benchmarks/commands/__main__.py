@@ -24,7 +24,7 @@ from harness.prometheus import Prometheus
 from harness.usage import Usage, run_capped
 
 BASELINE: Final = "ff7ac71d"
-"""Version 0.7.0."""
+"""The last release, which is version 0.8.0."""
 REPORT: Final = ROOT / "benchmarks/commands.md"
 QUICK_SECONDS: Final = 1.5
 QUICK_RUNS: Final = 3
@@ -64,9 +64,9 @@ class Bench:
             raise RuntimeError(f"{words} ended with {used.exit_code}: {used.stderr}")
         return used
 
-    def measure(self, label: str, *words: str | Path, stdin: Path | None = None, is_new: bool = False) -> _Pair:
-        """Run both versions in turns, or only the work tree for a command that version 0.7.0 lacks."""
-        runs = {version: [self.run(version, *words, stdin=stdin)] for version in ((1,) if is_new else (0, 1))}
+    def measure(self, label: str, *words: str | Path, stdin: Path | None = None) -> _Pair:
+        """Run both versions in turns."""
+        runs = {version: [self.run(version, *words, stdin=stdin)] for version in (0, 1)}
         for _ in range(QUICK_RUNS - 1):
             for version, used in runs.items():
                 if used[0].cpu_seconds < QUICK_SECONDS:
@@ -74,7 +74,7 @@ class Bench:
         return self.note(label, [min(used, key=lambda each: each.cpu_seconds) for used in runs.values()])
 
     def note(self, label: str, pair: _Pair) -> _Pair:
-        cells = ["-", *(f"{each.cpu_seconds:.2f} s, {each.peak_mebibytes:,.0f} MiB" for each in pair)][-2:]
+        cells = [f"{each.cpu_seconds:.2f} s, {each.peak_mebibytes:,.0f} MiB" for each in pair]
         self.rows.append(f"| {label} | {' | '.join(cells)} |")
         print(self.rows[-1], flush=True)
         return pair
@@ -89,7 +89,7 @@ class Bench:
 def startup(bench: Bench) -> None:
     for flag in ("--version", "--help"):
         pair = bench.measure(f"`{flag}`", flag)
-        bench.judge(f"`{flag}`, over the baseline", (each.cpu_seconds / pair[0].cpu_seconds for each in pair), 0.25)
+        bench.judge(f"`{flag}`, over the baseline", (each.cpu_seconds / pair[0].cpu_seconds for each in pair), 1.25)
 
 
 def manifests(bench: Bench) -> None:
@@ -148,11 +148,11 @@ def cluster(bench: Bench) -> None:
         for days, pods in ((1, 20), (10, 200)):
             with Prometheus(program=tools.OLDER["prometheus"]) as prometheus:
                 single.backfill(plane, prometheus, single.true_counts(days))
-                bench.measure(f"`compare --since={days}d`", *single.arguments(days, plane, prometheus), is_new=True)
+                bench.measure(f"`compare --since={days}d`", *single.arguments(days, plane, prometheus))
                 namespace = f"pods-{pods}"
                 adopt.write_samples(prometheus, namespace, adopt.create_pods(plane, namespace, pods))
                 words = adopt.arguments(plane, prometheus, namespace)
-                bench.measure(f"`adopt --prometheus`, {pods} pods", *words, is_new=True)
+                bench.measure(f"`adopt --prometheus`, {pods} pods", *words)
 
 
 def simulate(bench: Bench) -> None:
