@@ -234,6 +234,28 @@ def test_errors_that_pods_do_not_cure_rarely_leave_a_small_service_near_its_maxi
     assert fmean(map(pods_of_a_small_service_with_errors, range(4))) < 5
 
 
+def test_slow_scrapes_on_a_busy_node_do_not_keep_the_pods_of_a_futile_test():
+    class OnBusyNode(Threaded):
+        delay_seconds = 0.0
+
+        def _scrape_seconds(self, pod):
+            return self.delay_seconds
+
+    service = OnBusyNode(2.0, threads=inf, pods=4, error_ratio=0.2, workers={"initial": 8}).run(270)
+    assert service.state.search.episode is not None
+    service.delay_seconds = 1.5
+    service.run(540).delay_seconds = 0.0
+    service.run(900)
+    assert max(service.replicas()) > 10, "the slow scrapes postpone the verdict"
+    assert service.replicas()[-1] <= 6
+    assert service.state.search.limit == 0
+
+
+def test_full_pods_with_errors_of_their_own_keep_the_pods_that_end_their_waits():
+    service = Threaded(1.5, threads=2, pods=4, error_ratio=0.1, scrapes_queue=True).run(2400)
+    assert service.p95(since=1200) < service.latency_target
+
+
 def test_errors_within_the_objective_get_no_test():
     service = Threaded(20.0, threads=inf, pods=30, seconds=5.0, error_ratio=0.005, workers={"initial": 8}).run(1200)
     assert Reason.ERROR_OBJECTIVE not in reasons(service)
