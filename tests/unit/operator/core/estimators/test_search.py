@@ -239,7 +239,7 @@ def test_slow_scrapes_on_a_busy_node_do_not_keep_the_pods_of_a_futile_test():
         delay_seconds = 0.0
 
         def _scrape_seconds(self, pod):
-            return self.delay_seconds
+            return self.delay_seconds + super()._scrape_seconds(pod)
 
     service = OnBusyNode(2.0, threads=inf, pods=4, error_ratio=0.2, workers={"initial": 8}).run(270)
     assert service.state.search.episode is not None
