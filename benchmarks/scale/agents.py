@@ -135,11 +135,12 @@ class Pod:
             agent_inflight_requests=running,
             agent_queue_depth=waiting,
             agent_oldest_run_seconds=SERVICE_SECONDS * noise() if share else 0.0,
-            agent_longest_run_seconds=2 * SERVICE_SECONDS if share else 0.0,
             agent_idle_seconds=now - self._used_at,
             agent_worker_limit=service.workers,
             agent_tuning_applied_generation=service.generation,
         )
+        if "agent_longest_run_seconds" in self._values:  # The gate of the baseline 0.8.0 lacks it.
+            self._values["agent_longest_run_seconds"] = 2 * SERVICE_SECONDS if share else 0.0
         # If the gate lacks one of these gauges, there are too many values for the template, and this fails.
         of_gate = self._gate.template % tuple(self._values.values())
         return of_pod(of_gate, *self._names) + self._containers.text(now, running)
