@@ -14,7 +14,7 @@ from agentscaler.core.model.decision import Diagnosis
 from agentscaler.core.model.leak import Leak
 from agentscaler.core.model.observation import Health, Signal, SignalName
 from agentscaler.core.model.policy import QuantileObjective
-from agentscaler.core.model.search import Sign
+from agentscaler.core.model.search import Sign, Verdict
 from agentscaler.core.model.target import Pod, Target
 from agentscaler.stored import stored_state
 from agentscaler.stored.live_migrations import with_latency_limit_as_rate
@@ -234,21 +234,30 @@ def test_errors_that_pods_do_not_cure_rarely_leave_a_small_service_near_its_maxi
     assert fmean(map(pods_of_a_small_service_with_errors, range(4))) < 5
 
 
-def test_slow_scrapes_on_a_busy_node_do_not_keep_the_pods_of_a_futile_test():
-    class OnBusyNode(Threaded):
-        delay_seconds = 0.0
+class OnBusyNode(Threaded):
+    delay_seconds = 0.0
 
-        def _scrape_seconds(self, pod):
-            return self.delay_seconds + super()._scrape_seconds(pod)
+    def _scrape_seconds(self, pod):
+        return self.delay_seconds + super()._scrape_seconds(pod)
 
-    service = OnBusyNode(2.0, threads=inf, pods=4, error_ratio=0.2, workers={"initial": 8}).run(270)
-    assert service.state.search.episode is not None
-    service.delay_seconds = 1.5
-    service.run(540).delay_seconds = 0.0
-    service.run(900)
-    assert max(service.replicas()) > 10, "the slow scrapes postpone the verdict"
-    assert service.replicas()[-1] <= 6
-    assert service.state.search.limit == 0
+    def run_until(self, is_reached):
+        while not is_reached(self.state.search):
+            assert self.now < 2400
+            self.run(15)
+        return self
+
+
+@pytest.mark.parametrize("seed", costly_cases(range(8)))
+def test_slow_scrapes_on_a_busy_node_do_not_keep_the_pods_of_a_futile_test(seed):
+    """The service is judged right after the verdict, because a chance dip of its errors may later start a new test."""
+    service = OnBusyNode(2.0, threads=inf, pods=4, error_ratio=0.2, workers={"initial": 8}, seed=SEED + seed)
+    service.run_until(lambda search: search.episode).delay_seconds = 1.5
+    assert service.run(540).state.search.tolerated is None, "the slow scrapes postpone the verdict"
+    service.delay_seconds = 0.0
+    search = service.run_until(lambda search: search.tolerated).state.search
+    assert (search.tolerated.verdict, search.limit) == (Verdict.NO_EFFECT, 0)
+    verdict_at = service.now
+    assert min(service.run(600).replicas(since=verdict_at)) <= 6
 
 
 def test_full_pods_with_errors_of_their_own_keep_the_pods_that_end_their_waits():
