@@ -183,6 +183,13 @@ _ALL = (
         Profile(first_burst(0.6), 19, sigma=0.45),
         180,
     ),
+    _healthy(
+        "burst-after-quiet",
+        "runs of 15 s and 30 MB, a burst from 0.1 to 3 runs/s",
+        Profile(((0, 0.1), (900, 0.1), (901, 3), (1200, 3), (1201, 0.1), (1300, 0.1)), 15, sigma=0.5),
+        180,
+        replace(AGENT.with_memory(BASE_MB, 30), memory_noise_mb=4),
+    ),
     _by_hand(_POOL_OF_4),
     replace(
         _POOL_OF_4,

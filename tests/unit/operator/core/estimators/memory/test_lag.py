@@ -14,7 +14,7 @@ from agentscaler.core.model.observation import Health
 from agentscaler.core.model.policy import Mode, ReplicaPolicy, WorkerPolicy
 from tests.support.core.closed_loop import Agent, Service
 from tests.support.core.worlds import MEBIBYTE, POLICY, TARGET, Loop
-from tests.support.effort import seed_cases
+from tests.support.effort import SEED, seed_cases
 
 pytestmark = pytest.mark.slow
 
@@ -98,6 +98,33 @@ def test_memory_of_runs_that_have_just_ended_is_no_large_run(large_run_mib: int,
     assert loop.state.footprint.excess_bytes / MEBIBYTE == pytest.approx(excess_mib, abs=15)
 
 
+def quiet_pod():
+    loop = one_pod()
+    for runs in (0, 1, 2) * 20:
+        report(loop, runs, true_mib(runs))
+    return loop
+
+
+def test_readings_from_before_a_burst_do_not_flatten_the_line():
+    loop = quiet_pod()
+    for _ in range(3):
+        report(loop, MAX_RUNS, true_mib(2))
+    assert line_in_mib(loop).run == pytest.approx(RUN_MIB, rel=0.05)
+
+
+def test_a_burst_shows_larger_runs_at_once():
+    loop = quiet_pod()
+    report(loop, MAX_RUNS, BASE_MIB + 30 * MAX_RUNS)
+    assert line_in_mib(loop).run > 1.25 * RUN_MIB
+
+
+def test_a_burst_of_runs_that_need_no_memory_flattens_the_line_after_a_minute():
+    loop = quiet_pod()
+    for _ in range(8):
+        report(loop, MAX_RUNS, true_mib(2))
+    assert line_in_mib(loop).run < RUN_MIB / 4
+
+
 def test_a_dip_of_the_runs_above_the_objective_does_not_raise_the_slope() -> None:
     """The objective allows 819 MiB. The last reading is from before the dip, and would give 3.3 MiB for each run."""
     loop = one_pod()
@@ -128,3 +155,13 @@ def test_a_burst_with_late_readings_causes_no_kills_and_few_late_runs(seed: int)
     assert figures.max_workers <= 20
     assert figures.late_percent <= 1
     assert not service.kills
+
+
+def kills_in_first_burst(seed):
+    service = Service(Agent(per_run=30), SPEC, rate=lambda at: 0.3 if at < 900 else 6, pods=1, seed=seed, memory_lag=30)
+    return service.run(1200).figures(900).kills
+
+
+def test_the_first_burst_of_a_quiet_service_rarely_kills_a_pod():
+    """The few runs before the burst give a noisy line, so about one service in eight still gets too many workers."""
+    assert sum(kills_in_first_burst(SEED + seed) for seed in range(8)) <= 3
