@@ -16,7 +16,7 @@ from tests.support import ROOT
 
 VERSION = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["version"]
 
-RELEASED = {"0.8.0": "f7cc0a42ab48ac91"}
+RELEASED = {"0.9.0": "c05811a6af42ee1b"}
 """The last release and its `fingerprint`. Replace the entry with each release."""
 INTERFACE = (
     "crds/agentdeployments.agentscaler.dev.yaml",
